@@ -26,6 +26,10 @@ pub(super) enum Quality {
     /// Its endpoints are published by the next [`Edit::Repair`].
     Late,
     Invalid,
+    /// Its assignment has no endpoints.
+    Empty,
+    /// A delta Envoy requests it when it has a route to it. In other histories, it is an ordinary static cluster.
+    OnDemand,
 }
 
 /// A cluster that an edit refers to.
@@ -49,6 +53,8 @@ pub(super) enum Front<C> {
 pub(super) enum Edit {
     /// A path of a route configuration leads to a cluster, or is denied.
     Route(usize, usize, Option<Pick>),
+    /// A path of a route configuration sends this percentage of its requests to a canary, unless it is denied.
+    Canary(usize, usize, Pick, u8),
     /// A path of a route configuration leads to the internal listener.
     Hop(usize, usize),
     /// The internal listener gets an authorization filter with this cluster, or loses it.
@@ -72,6 +78,8 @@ pub(super) enum Edit {
     Scale(usize),
     /// A cluster is scaled to zero, or gets its endpoints again.
     Empty(usize),
+    /// The endpoints of a cluster are marked as draining, or are healthy again.
+    Drain(usize),
     /// A cluster is removed although it is still used, or is published again.
     Drop(usize),
     BreakCluster(usize),
@@ -91,6 +99,8 @@ struct Cluster {
     is_spare: bool,
     is_dropped: bool,
     is_empty: bool,
+    is_draining: bool,
+    is_on_demand: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -107,6 +117,10 @@ pub(super) struct Config {
     clusters: Vec<Cluster>,
     listeners: BTreeMap<usize, Listener>,
     routes: [[Option<usize>; PATHS]; OWN + 1],
+    /// The canary of a route configuration and path, and its percentage.
+    canaries: BTreeMap<(usize, usize), (usize, u8)>,
+    /// Whether Envoy can request clusters by name.
+    pub(super) has_on_demand: bool,
     inner_filter: Option<usize>,
     bad_routes: BTreeSet<usize>,
     extension: Option<usize>,
@@ -122,6 +136,8 @@ impl Config {
             clusters: Vec::new(),
             listeners: BTreeMap::new(),
             routes: [[Some(0), None]; OWN + 1],
+            canaries: BTreeMap::new(),
+            has_on_demand: false,
             inner_filter: None,
             bad_routes: BTreeSet::new(),
             extension: None,
@@ -141,14 +157,16 @@ impl Config {
         };
         self.backends += 1;
         self.clusters.push(Cluster {
-            is_static: quality == Quality::Static,
+            is_static: matches!(quality, Quality::Static | Quality::OnDemand),
             backend: self.backends,
             revision: 0,
             is_late: quality == Quality::Late,
             is_bad: quality == Quality::Invalid,
             is_spare: false,
             is_dropped: false,
-            is_empty: false,
+            is_empty: quality == Quality::Empty,
+            is_draining: false,
+            is_on_demand: quality == Quality::OnDemand && self.has_on_demand,
         });
         self.clusters.len() - 1
     }
@@ -187,7 +205,14 @@ impl Config {
 
     pub(super) fn apply(&mut self, edit: Edit) {
         match edit {
-            Edit::Route(at, path, to) => self.routes[at][path] = to.map(|to| self.pick(to)),
+            Edit::Route(at, path, to) => {
+                self.canaries.remove(&(at, path));
+                self.routes[at][path] = to.map(|to| self.pick(to));
+            }
+            Edit::Canary(at, path, to, percent) => {
+                let canary = self.pick(to);
+                self.canaries.insert((at, path), (canary, percent));
+            }
             Edit::Hop(at, path) => self.routes[at][path] = Some(HOP),
             Edit::InnerFilter(to) => self.inner_filter = to.map(|to| self.pick(to)),
             Edit::Filter(at, to) => {
@@ -216,6 +241,7 @@ impl Config {
             }
             Edit::Scale(age) => self.cluster(Pick::Old(age)).revision += 1,
             Edit::Empty(age) => self.cluster(Pick::Old(age)).is_empty ^= true,
+            Edit::Drain(age) => self.cluster(Pick::Old(age)).is_draining ^= true,
             Edit::Drop(age) => self.cluster(Pick::Old(age)).is_dropped ^= true,
             Edit::BreakCluster(age) => self.cluster(Pick::Old(age)).is_bad = true,
             Edit::BreakListener(at) => self.edit_listener(at, |listener| listener.is_bad = true),
@@ -258,10 +284,7 @@ impl Config {
         let front = match front {
             Front::Tcp(to) => self.add_cluster(all, to),
             Front::Routes(at) => {
-                let paths = self.routes[at].map(|to| match to {
-                    Some(to) => self.add_cluster(all, to),
-                    None => " deny=1".to_owned(),
-                });
+                let paths = Vec::from_iter((0..PATHS).map(|path| self.add_route(all, at, path)));
                 let body = format!("routes{}", paths.concat());
                 all.put(
                     ROUTE,
@@ -284,31 +307,62 @@ impl Config {
         filter.unwrap_or_default() + &front
     }
 
+    fn add_route(&self, all: &mut Bodies, at: usize, path: usize) -> String {
+        let Some(stable) = self.routes[at][path] else {
+            return " deny=1".to_owned();
+        };
+        let Some(&(canary, percent)) = self.canaries.get(&(at, path)) else {
+            return self.add_cluster(all, stable);
+        };
+        let stable = self.put_cluster(all, stable);
+        let canary = self.put_cluster(all, canary);
+        format!(" split={stable},{canary},{percent}")
+    }
+
     fn add_cluster(&self, all: &mut Bodies, at: usize) -> String {
+        format!(" to={}", self.put_cluster(all, at))
+    }
+
+    /// Adds a cluster with the resources behind it, and returns its name.
+    fn put_cluster(&self, all: &mut Bodies, at: usize) -> String {
         if at == HOP {
             let front = self.add_front(all, Front::Routes(INNER), self.inner_filter);
             all.put(LISTENER, "inner", format!("inner{front}"));
             all.put(CLUSTER, "hop", "internal=inner".to_owned());
-            return " to=hop".to_owned();
+            return "hop".to_owned();
         }
-        let (name, cluster) = (format!("c{at}"), &self.clusters[at]);
-        let (backend, revision) = (cluster.backend, cluster.revision);
-        if !cluster.is_dropped {
-            let body = match cluster.is_static {
-                true if cluster.is_empty => "empty".to_owned(),
-                true => format!("host={backend} rev={revision}"),
-                false => format!("eds={name}"),
-            };
-            all.put(CLUSTER, &name, marked(body, cluster.is_bad));
-            if !cluster.is_static && !cluster.is_late {
-                let hosts = match cluster.is_empty {
-                    true => "empty".to_owned(),
-                    false => format!("host={backend} host={backend}.{revision}"),
-                };
-                all.put(ENDPOINT, &name, hosts);
+        let cluster = &self.clusters[at];
+        let name = format!("{}{at}", if cluster.is_on_demand { 'd' } else { 'c' });
+        if cluster.is_dropped {
+            return name;
+        }
+        let mut body = cluster.hosts();
+        if !cluster.is_static {
+            if !cluster.is_late {
+                all.put(ENDPOINT, &name, body);
             }
+            body = format!("eds={name}");
+        } else if cluster.is_on_demand {
+            body = format!("demand {body}");
         }
-        format!(" to={name}")
+        all.put(CLUSTER, &name, marked(body, cluster.is_bad));
+        name
+    }
+}
+
+impl Cluster {
+    /// The words of the assignment, or of a static cluster.
+    fn hosts(&self) -> String {
+        let (backend, revision) = (self.backend, self.revision);
+        if self.is_empty {
+            "empty".to_owned()
+        } else if self.is_static {
+            format!("host={backend} rev={revision}")
+        } else if self.is_draining {
+            format!("host={backend} host={backend}.{revision} draining")
+        } else {
+            format!("host={backend} host={backend}.{revision}")
+        }
     }
 }
 

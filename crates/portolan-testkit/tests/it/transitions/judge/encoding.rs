@@ -7,7 +7,7 @@ use portolan_core::{Facts, Reference, References, Strength, TypeUrl};
 use portolan_engine::SessionConfig;
 use portolan_testkit::fixture::FixtureReferences;
 
-use super::probe::{Key, PATHS, is_bad, values};
+use super::probe::{Key, PATHS, is_bad, split, values};
 
 /// A field with a string or message of less than 16 KiB.
 pub(super) fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
@@ -21,16 +21,25 @@ pub(super) fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
     [&[number << 3 | 2], &len[..], value].concat()
 }
 
+/// An entry of `weighted_clusters`.
+fn weighted(cluster: &str, weight: u8) -> Vec<u8> {
+    field(1, [field(1, cluster), field(2, [8, weight])].concat())
+}
+
 /// In `r0`, each path has an owner with a virtual host. In the others, the paths are routes of one host.
 pub(super) fn encode((url, name): &Key, words: &str) -> Bytes {
     if *url != ROUTE {
         return words.to_owned().into();
     }
     let route = |(path, word): (usize, &str)| {
-        let action = match word.strip_prefix("to=") {
-            Some(cluster) => field(2, field(1, cluster)),
+        let action = if let Some(cluster) = word.strip_prefix("to=") {
+            field(2, field(1, cluster))
+        } else if let Some((stable, canary, percent)) = split(word) {
+            let entries = [weighted(stable, 100 - percent), weighted(canary, percent)];
+            field(2, field(3, entries.concat()))
+        } else {
             // direct_response { status: 403 }
-            None => field(7, [8, 147, 3]),
+            field(7, [8, 147, 3])
         };
         field(3, [field(1, field(1, format!("/{path}"))), action].concat())
     };

@@ -13,7 +13,7 @@ use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, Setup, TestSource};
 
 use super::config::{Config, Edit, OWN};
 use super::encoding::{JudgeReferences, encode};
-use super::probe::{Bodies, Key, ProbedEnvoy, is_bad};
+use super::probe::{Bodies, Key, ProbedEnvoy, is_bad, is_on_demand};
 use crate::transitions::harness::{DRAIN, secs};
 
 /// Shorter than the time between any two events.
@@ -144,6 +144,8 @@ impl Run {
             connected: Duration::ZERO,
         };
         let mut config = Config::new();
+        config.has_on_demand =
+            history.kind.variant() == Variant::Delta && history.clusters == Clusters::OnAds;
         let first = history.first.iter().copied().chain([Edit::Repair]);
         let start = match history.clusters {
             Clusters::OnAds => 1_000,
@@ -225,13 +227,14 @@ impl Run {
             if self.clusters == Clusters::Elsewhere && [CLUSTER, ENDPOINT].contains(url) {
                 envoy.own_clusters.0.insert(key.clone(), words.clone());
             }
-            resources.push((key, body));
+            resources.push((key, body, is_on_demand(words)));
         }
         for Replica { source, .. } in &self.replicas {
             let before = source.snapshot().unwrap_or_else(Snapshot::empty);
             let mut builder = Snapshot::builder_from(&before);
-            for ((url, name), body) in &resources {
+            for ((url, name), body, on_demand) in &resources {
                 let resource = Resource::builder(url, name.clone(), body.clone());
+                let resource = resource.on_demand(*on_demand);
                 builder.insert(resource).expect("names differ");
             }
             let mut snapshot = builder.build();
@@ -280,6 +283,7 @@ impl Run {
             // A server sees the node's CDS stream, which this pair lacks. The memory of a new Envoy has the same information.
             memory = memory_of(&self.start_twin());
         }
+        self.pair.client.wire.observed.has_unknown_past |= is_unknown;
         self.pair
             .connect_remembering(&self.replicas[0].source, memory);
         self.pair.set_reading(true);

@@ -1,7 +1,8 @@
 //! Safe transitions never do worse than ordered ones.
 //!
 //! Each history runs with both. The simulated Envoy answers probe requests with a backend and the filters that they passed.
-//! The configurations have several owners on a listener, emptied backends, an internal listener, and routes on a stream of their own.
+//! The configurations have several owners on a listener, canaries, empty and draining backends, clusters on demand, an internal listener,
+//! and routes on a stream of their own.
 //! These are findings:
 //!
 //! | finding | meaning |
@@ -12,10 +13,13 @@
 //! | `invisible` | a delay without an event |
 //! | `not overridden` | a delay after an urgent publication, or after an operator ended the delays |
 //! | `unconverged` | Envoy does not end with the last publication, which is valid |
+//! | `unproven` | a unit waits longer than the short wait, and the messages show neither evidence nor a NACK |
 
 mod busy;
+mod canaries;
 mod config;
 mod encoding;
+mod evidence;
 mod history;
 mod known;
 mod limits;
@@ -24,6 +28,7 @@ mod reconnects;
 mod restarts;
 mod sockets;
 mod verdict;
+mod wire;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,8 +48,11 @@ use self::verdict::judge;
 use crate::transitions::harness::histories;
 
 fn qualities() -> impl Strategy<Value = Quality> {
-    use Quality::{Eds, Invalid, Late, Static};
-    select(vec![Eds, Eds, Static, Late, Late, Invalid])
+    use Quality::{Eds, Empty, Invalid, Late, OnDemand, Static};
+    select(vec![
+        Eds, Eds, Eds, Static, Static, Late, Late, Late, Late, Invalid, Invalid, Empty, Empty,
+        OnDemand,
+    ])
 }
 
 fn picks() -> impl Strategy<Value = Pick> {
@@ -66,6 +74,8 @@ fn referrer_edits() -> impl Strategy<Value = Edit> {
     let chain = prop_oneof![(0..ROUTES).prop_map(Ok), picks().prop_map(Err)];
     prop_oneof![
         8 => (0..ROUTES, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
+        4 => (select(vec![0, 0, 1, 2]), 0..PATHS, picks(), select(vec![0, 5, 50]))
+            .prop_map(|(at, path, to, percent)| Edit::Canary(at, path, to, percent)),
         3 => (INNER..=OWN, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
         2 => (select(vec![0, 0, 1, 2, OWN]), 0..PATHS).prop_map(|(at, path)| Edit::Hop(at, path)),
         1 => maybe().prop_map(Edit::InnerFilter),
@@ -88,6 +98,7 @@ fn edits() -> impl Strategy<Value = Edit> {
         3 => cluster().prop_map(Edit::Reuse),
         2 => cluster().prop_map(Edit::Empty),
         1 => cluster().prop_map(Edit::Scale),
+        1 => cluster().prop_map(Edit::Drain),
         1 => cluster().prop_map(Edit::Drop),
         1 => cluster().prop_map(Edit::BreakCluster),
         1 => (0..LISTENERS).prop_map(Edit::BreakListener),

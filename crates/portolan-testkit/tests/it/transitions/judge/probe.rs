@@ -8,10 +8,11 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
 };
 use portolan_core::{Name, Resource, Selection, TypeUrl};
-use portolan_engine::{Request, Response, Variant};
+use portolan_engine::{DeltaRequest, Request, Response, Variant};
 use portolan_testkit::{Client, EnvoyClient};
 
 use super::history::Clusters;
+use super::wire::{Observed, Wire};
 
 pub(super) const PORTS: usize = 4;
 pub(super) const PATHS: usize = 2;
@@ -48,6 +49,37 @@ pub(super) fn values<'a>(body: &'a str, key: &'a str) -> impl Iterator<Item = &'
 
 pub(super) fn is_bad(body: &str) -> bool {
     body.ends_with("bad")
+}
+
+/// Whether a cluster is no part of the wildcard.
+pub(super) fn is_on_demand(body: &str) -> bool {
+    body.starts_with("demand")
+}
+
+/// The stable cluster, the canary and its percentage in the word `split=stable,canary,5`.
+pub(super) fn split(word: &str) -> Option<(&str, &str, u8)> {
+    let (stable, rest) = word.strip_prefix("split=")?.split_once(',')?;
+    let (canary, percent) = rest.split_once(',')?;
+    Some((stable, canary, percent.parse().ok()?))
+}
+
+/// The percentage of each cluster to which a word sends requests.
+pub(super) fn shares(word: &str) -> BTreeMap<&str, u8> {
+    let mut shares = BTreeMap::new();
+    if let Some(cluster) = word.strip_prefix("to=") {
+        shares.insert(cluster, 100);
+    } else if let Some((stable, canary, percent)) = split(word) {
+        shares.insert(stable, 100 - percent);
+        *shares.entry(canary).or_default() += percent;
+    }
+    shares.retain(|_, percent| *percent > 0);
+    shares
+}
+
+/// The clusters to which a resource sends requests.
+pub(super) fn needed_clusters(body: &str) -> Vec<&str> {
+    let words = body.split(' ');
+    words.flat_map(|word| shares(word).into_keys()).collect()
 }
 
 impl Bodies {
@@ -148,7 +180,13 @@ impl<'a> Walk<'a> {
             "scopes" => self.front(SCOPED_ROUTE, "s", path),
             _ => {
                 let action = self.get(ROUTE, next)?.split(' ').nth(1 + path);
-                let cluster = action.and_then(|word| word.strip_prefix("to="));
+                let action = action.expect("a route for each path");
+                let cluster = match split(action) {
+                    // The probe belongs to the share of the canary, if that has one.
+                    Some((stable, _, 0)) => Some(stable),
+                    Some((_, canary, _)) => Some(canary),
+                    None => action.strip_prefix("to="),
+                };
                 self.backend(cluster.ok_or("denied")?, path)
             }
         }
@@ -188,6 +226,11 @@ pub(super) struct Moment {
 pub(super) struct ProbedEnvoy {
     pub(super) envoy: EnvoyClient,
     pub(super) moments: Vec<Moment>,
+    pub(super) wire: Wire,
+    /// The facts that the messages showed from each time on.
+    pub(super) observations: Vec<(Duration, Observed)>,
+    /// The on-demand clusters that this process has requested.
+    demanded: BTreeSet<Name>,
     /// The words of each published body.
     pub(super) words: BTreeMap<Bytes, String>,
     /// The route configuration on a stream of its own. That stream delivers each publication at once, and Envoy ignores a removal.
@@ -205,6 +248,9 @@ impl ProbedEnvoy {
         Self {
             envoy,
             moments: Vec::new(),
+            wire: Wire::default(),
+            observations: Vec::new(),
+            demanded: BTreeSet::new(),
             words: BTreeMap::new(),
             own_routes: None,
             own_clusters: Bodies::default(),
@@ -218,6 +264,52 @@ impl ProbedEnvoy {
     pub(super) fn restart(&mut self, envoy: EnvoyClient) {
         self.envoy = envoy;
         self.rejected.clear();
+        self.wire = Wire::default();
+        self.demanded.clear();
+    }
+
+    /// Requests the on-demand clusters to which Envoy's resources newly send requests. Their names start with `d`.
+    fn demand_clusters(&mut self) -> Option<Request> {
+        let observed = &self.wire.observed;
+        if self.variant() != Variant::Delta || !observed.has_requested(&CLUSTER) {
+            return None;
+        }
+        let mut request = DeltaRequest::default();
+        for body in observed.received.0.values().filter(|body| !is_bad(body)) {
+            for name in needed_clusters(body) {
+                if name.starts_with('d') && self.demanded.insert(name.into()) {
+                    request.subscribe.push(name.to_owned().into());
+                }
+            }
+        }
+        if request.subscribe.is_empty() {
+            return None;
+        }
+        request.type_url = CLUSTER.to_string();
+        Some(request.into())
+    }
+
+    fn next_request(&mut self) -> Option<Request> {
+        while let Some(mut request) = self.envoy.poll_request() {
+            let is_for_clusters = match &request {
+                Request::Sotw(request) => request.type_url == CLUSTER.as_str(),
+                Request::Delta(request) => request.type_url == CLUSTER.as_str(),
+                _ => false,
+            };
+            if is_for_clusters && self.clusters == Clusters::Elsewhere {
+                continue;
+            }
+            let resumes_clusters = is_for_clusters && !self.wire.observed.has_requested(&CLUSTER);
+            if resumes_clusters
+                && !self.demanded.is_empty()
+                && let Request::Delta(first) = &mut request
+            {
+                let names = self.demanded.iter().map(|name| name.to_string().into());
+                first.subscribe = names.chain(["*".into()]).collect();
+            }
+            return Some(request);
+        }
+        self.demand_clusters()
     }
 
     /// Records the state before `now`.
@@ -225,6 +317,14 @@ impl ProbedEnvoy {
         let Some(since) = self.changed.replace(now).filter(|since| *since < now) else {
             return;
         };
+        let observed = &self.wire.observed;
+        if self
+            .observations
+            .last()
+            .is_none_or(|(_, last)| last != observed)
+        {
+            self.observations.push((since, observed.clone()));
+        }
         let bodies = Bodies::of(self);
         let last = self.moments.last();
         if last.is_none_or(|last| last.bodies != bodies || last.rejected != self.rejected) {
@@ -244,6 +344,7 @@ impl Client for ProbedEnvoy {
     }
 
     fn handle_connected(&mut self, now: Duration) {
+        self.wire.note_connected(now);
         self.envoy.handle_connected(now);
     }
 
@@ -268,28 +369,22 @@ impl Client for ProbedEnvoy {
                 false => self.rejected.remove(&key),
             };
         }
+        self.wire.note_response(now, &response);
         self.envoy.handle_response(now, &response);
     }
 
     fn handle_timeout(&mut self, now: Duration) {
         if self.envoy.poll_timeout().is_some_and(|due| due <= now) {
             self.record(now);
+            self.wire.now = now;
             self.envoy.handle_timeout(now);
         }
     }
 
     fn poll_request(&mut self) -> Option<Request> {
-        loop {
-            let request = self.envoy.poll_request()?;
-            let is_for_clusters = match &request {
-                Request::Sotw(request) => request.type_url == CLUSTER.as_str(),
-                Request::Delta(request) => request.type_url == CLUSTER.as_str(),
-                _ => false,
-            };
-            if !is_for_clusters || self.clusters == Clusters::OnAds {
-                return Some(request);
-            }
-        }
+        let request = self.next_request()?;
+        self.wire.note_request(&request);
+        Some(request)
     }
 
     fn poll_timeout(&self) -> Option<Duration> {

@@ -6,8 +6,9 @@ use std::time::Duration;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_engine::Transitions;
 
+use super::evidence::{Scene, Waits};
 use super::history::{Clusters, History, How, Published, Run};
-use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, values};
+use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, needed_clusters};
 use crate::transitions::harness::{secs, times};
 
 /// The one-way trips that a commit may take, including the search for the invalid resource of a NACKed response.
@@ -35,6 +36,7 @@ pub(super) fn judge(history: &History) -> Result<(), String> {
     let finding = court.check_starvation();
     let finding = finding.and_then(|()| court.follow());
     let finding = finding.and_then(|()| court.check_end());
+    let finding = finding.and_then(|()| court.check_evidence());
     finding.map_err(|finding| {
         let published = safe.published.iter().enumerate();
         let published = published.map(|(at, of)| {
@@ -128,6 +130,33 @@ impl<'a> Court<'a> {
                     ));
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Judges the waits of the safe run by its messages.
+    fn check_evidence(&self) -> Result<(), String> {
+        let published = &self.safe.published;
+        let runs = [self.safe, self.ordered].map(|run| &run.pair.client.observations);
+        let mut changes = BTreeSet::from([self.safe.pair.now()]);
+        changes.extend(runs.into_iter().flatten().map(|(since, _)| *since));
+        changes.extend(published.iter().map(|publication| publication.at));
+        let changes = Vec::from_iter(changes);
+
+        let mut waits = Waits::new(self.round_trips);
+        for (&from, &to) in changes.iter().zip(&changes[1..]) {
+            let [safe, ordered] = runs.map(|observations| {
+                let count = observations.partition_point(|(since, _)| *since <= from);
+                &observations[count - 1].1
+            });
+            let count = published.partition_point(|publication| publication.at <= from);
+            waits.check(&Scene {
+                from,
+                to,
+                published: &published[count - 1],
+                safe,
+                ordered,
+            })?;
         }
         Ok(())
     }
@@ -258,9 +287,10 @@ impl<'a> Court<'a> {
         let (old, new) = (&before.bodies, &published.bodies);
         let needs_cluster = new.0.iter().any(|(key, body)| {
             let former = old.0.get(key).map_or("", String::as_str);
-            let is_new = |to| values(former, "to").all(|had| had != to);
+            let is_new = |to: &&str| !needed_clusters(former).contains(to);
             body != former
-                && ([CLUSTER, ENDPOINT].contains(&key.0) || values(body, "to").any(is_new))
+                && ([CLUSTER, ENDPOINT].contains(&key.0)
+                    || needed_clusters(body).iter().any(is_new))
         });
         let is_edited =
             |key: &Key| ![CLUSTER, ENDPOINT].contains(&key.0) && old.0.get(key) != new.0.get(key);
@@ -332,7 +362,7 @@ impl Published {
 }
 
 fn uses_invalid_cluster(bodies: &Bodies) -> bool {
-    let mut used = bodies.0.values().flat_map(|body| values(body, "to"));
+    let mut used = bodies.0.values().flat_map(|body| needed_clusters(body));
     used.any(|name| {
         bodies
             .0

@@ -1,0 +1,266 @@
+//! A unit that waits longer than the short wait has one of the two kinds of evidence, or a NACK.
+//!
+//! The check reads only the publications and the [messages](super::wire). A resource *waits* if Envoy subscribes to it and lacks its
+//! published version, which it has received under ordered transitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use portolan_core::Name;
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
+};
+
+use super::history::Published;
+use super::probe::{Bodies, Key, is_bad, is_on_demand, needed_clusters, shares, values};
+use super::wire::Observed;
+use crate::transitions::harness::secs;
+
+const SHORT_WAIT: Duration = secs(2);
+
+/// A change that is published this soon after a reconnect may have been pending at the reconnect.
+const RECONNECT: Duration = secs(1);
+
+/// The facts of a period in which nothing changes.
+pub(super) struct Scene<'a> {
+    pub(super) from: Duration,
+    pub(super) to: Duration,
+    pub(super) published: &'a Published,
+    pub(super) safe: &'a Observed,
+    pub(super) ordered: &'a Observed,
+}
+
+/// Follows the waits of one history.
+pub(super) struct Waits {
+    /// The time that messages may take.
+    round_trips: Duration,
+    /// Since when a resource waits without evidence.
+    unproven_since: BTreeMap<Key, Duration>,
+    /// Since when a change that Envoy lacks needs a cluster.
+    needed_since: BTreeMap<Name, Duration>,
+}
+
+impl Waits {
+    pub(super) fn new(round_trips: Duration) -> Self {
+        Self {
+            round_trips,
+            unproven_since: BTreeMap::new(),
+            needed_since: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn check(&mut self, scene: &Scene<'_>) -> Result<(), String> {
+        let lacking = scene.lacking_changes();
+        let needed = scene.clusters_of(&lacking);
+        self.needed_since.retain(|name, _| needed.contains(name));
+        for name in needed {
+            self.needed_since.entry(name).or_insert(scene.from);
+        }
+
+        let earlier = std::mem::take(&mut self.unproven_since);
+        if scene.is_paced() {
+            return Ok(());
+        }
+        // An Envoy that had no listener at the time of the publication has nothing that a wait could protect.
+        let listener_since = scene.safe.has_listener_since;
+        let is_starting =
+            listener_since.is_none_or(|since| since > scene.published.at + self.round_trips);
+        for key in lacking.iter().filter(|key| scene.waits(key)) {
+            let mut limit = self.round_trips;
+            if !is_starting {
+                limit += SHORT_WAIT;
+                if self.has_evidence(scene, &scene.unit_of(key, &lacking)) {
+                    continue;
+                }
+            }
+            // The server may be another one after a reconnect.
+            let since = earlier.get(key).copied().unwrap_or(scene.from);
+            let since = since.max(scene.safe.stream_start);
+            self.unproven_since.insert(key.clone(), since);
+            if scene.to > since + limit {
+                let (name, to) = (&key.1, scene.to);
+                return Err(format!(
+                    "unproven: {name} waits without evidence from {since:?} to {to:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn has_evidence(&self, scene: &Scene<'_>, unit: &BTreeSet<Key>) -> bool {
+        for name in scene.clusters_of(unit) {
+            let key = (CLUSTER, name);
+            if scene.is_nacked(&key)
+                || scene.awaits_removal(&key)
+                || self.is_on_its_way(scene, &key)
+            {
+                return true;
+            }
+        }
+        scene.is_only_a_canary(unit)
+    }
+
+    fn is_on_its_way(&self, scene: &Scene<'_>, key @ (_, name): &Key) -> bool {
+        let observed = scene.safe;
+        let Some(published) = scene.bodies().0.get(key) else {
+            return false;
+        };
+        if is_on_demand(published) && !observed.subscribes_by_name(key) {
+            return false;
+        }
+        if observed.received.0.get(key) != Some(published) {
+            return true;
+        }
+        if observed.clusters_with_assignment.contains(name) {
+            return false;
+        }
+        let needed_since = self.needed_since[name];
+        if observed.has_unknown_past && needed_since <= observed.stream_start + RECONNECT {
+            // Envoy has not requested clusters, so one of them is warming, and the server cannot know which.
+            return true;
+        }
+        let Some(answered) = observed.answered_clusters.get(name) else {
+            return true;
+        };
+        // Envoy also answers when its wait for an assignment has timed out. A wait that began earlier continues.
+        let needs_assignment = values(published, "eds").next().is_some();
+        needs_assignment && *answered + self.round_trips >= needed_since
+    }
+}
+
+impl Scene<'_> {
+    fn bodies(&self) -> &Bodies {
+        &self.published.bodies
+    }
+
+    /// The changes of listeners and of the resources below them that Envoy has not received.
+    fn lacking_changes(&self) -> BTreeSet<Key> {
+        let received = &self.safe.received.0;
+        let mut lacking = BTreeSet::new();
+        for (key, body) in &self.bodies().0 {
+            if ![CLUSTER, ENDPOINT].contains(&key.0) && received.get(key) != Some(body) {
+                lacking.insert(key.clone());
+            }
+        }
+        // Other removals follow the listeners that drain.
+        for key in received.keys() {
+            if key.0 == LISTENER && !self.bodies().0.contains_key(key) {
+                lacking.insert(key.clone());
+            }
+        }
+        lacking
+    }
+
+    fn waits(&self, key: &Key) -> bool {
+        self.safe.subscribes(key) && self.ordered.received.0.get(key) == self.bodies().0.get(key)
+    }
+
+    /// Whether changes of clusters wait for Envoy's answer. All other types wait behind them, with any kind of transitions.
+    fn is_paced(&self) -> bool {
+        let is_unsent = |(key, body): (&Key, &String)| {
+            key.0 == CLUSTER && !is_on_demand(body) && self.safe.received.0.get(key) != Some(body)
+        };
+        self.safe.withholds_answer && self.bodies().0.iter().any(is_unsent)
+    }
+
+    /// The lacking changes that belong to the same unit as `key`.
+    fn unit_of(&self, key: &Key, lacking: &BTreeSet<Key>) -> BTreeSet<Key> {
+        let Some(listener_since) = self.safe.has_listener_since else {
+            return lacking.clone();
+        };
+        if listener_since < self.safe.stream_start {
+            // A server that does not know the references of Envoy's versions joins all changes.
+            return lacking.clone();
+        }
+        let mut links = Vec::new();
+        for (from, body) in self.safe.received.0.iter().chain(&self.bodies().0) {
+            links.extend(linked(body).into_iter().map(|to| (from.clone(), to)));
+        }
+        let mut unit = BTreeSet::from([key.clone()]);
+        while let Some((from, to)) = links
+            .iter()
+            .find(|(from, to)| unit.contains(from) != unit.contains(to))
+        {
+            unit.extend([from.clone(), to.clone()]);
+        }
+        unit.intersection(lacking).cloned().collect()
+    }
+
+    /// The clusters that get requests from the published versions of these resources.
+    fn clusters_of(&self, keys: &BTreeSet<Key>) -> BTreeSet<Name> {
+        let bodies = keys.iter().filter_map(|key| self.bodies().0.get(key));
+        let names = bodies.flat_map(|body| needed_clusters(body));
+        names.map(Name::from).collect()
+    }
+
+    fn is_nacked(&self, cluster: &Key) -> bool {
+        let received = self.safe.received.0.get(cluster);
+        received.is_some_and(|body| is_bad(body))
+    }
+
+    /// Whether Envoy has a removed cluster, whose removal the server cannot send before the request for clusters.
+    fn awaits_removal(&self, cluster: &Key) -> bool {
+        !self.safe.has_requested(&CLUSTER)
+            && !self.bodies().0.contains_key(cluster)
+            && self.safe.received.0.contains_key(cluster)
+    }
+
+    fn is_only_a_canary(&self, unit: &BTreeSet<Key>) -> bool {
+        for key in unit.iter().filter(|key| self.safe.subscribes(key)) {
+            let versions = (self.safe.received.0.get(key), self.bodies().0.get(key));
+            let (Some(old), Some(new)) = versions else {
+                return false;
+            };
+            if key.0 != ROUTE || is_bad(old) != is_bad(new) {
+                return false;
+            }
+            for (old_route, new_route) in old.split(' ').zip(new.split(' ')) {
+                if old_route != new_route && !self.shifts_to_empty(old_route, new_route) {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// Whether each cluster whose share of a route rises is empty, and a cluster with endpoints gives up that share.
+    fn shifts_to_empty(&self, old_route: &str, new_route: &str) -> bool {
+        let (old, new) = (shares(old_route), shares(new_route));
+        if old.is_empty() || new.is_empty() {
+            // A block is added or removed.
+            return false;
+        }
+        let rising = Vec::from_iter(new.keys().filter(|name| new.get(*name) > old.get(*name)));
+        let mut falling = old.keys().filter(|name| old.get(*name) > new.get(*name));
+        rising.is_empty()
+            || (rising.iter().all(|name| self.is_empty(name))
+                && falling.any(|name| !self.is_empty(name)))
+    }
+
+    fn is_empty(&self, cluster: &str) -> bool {
+        let key = (ENDPOINT, Name::from(cluster));
+        let assignment = self.bodies().0.get(&key);
+        assignment.is_some_and(|body| body == "empty")
+    }
+}
+
+/// The resources that join the unit of this one. A port stands for the listeners that have it.
+fn linked(body: &str) -> Vec<Key> {
+    let mut keys = Vec::new();
+    for (word, url) in [
+        ("rds", ROUTE),
+        ("own", ROUTE),
+        ("ecds", EXTENSION_CONFIG),
+        ("fcds", FILTER_CHAIN),
+        ("port", LISTENER),
+    ] {
+        keys.extend(values(body, word).map(|name| (url.clone(), name.into())));
+    }
+    if values(body, "scopes").next().is_some() {
+        keys.push((SCOPED_ROUTE, "s".into()));
+    }
+    if needed_clusters(body).contains(&"hop") {
+        keys.push((LISTENER, "inner".into()));
+    }
+    keys
+}

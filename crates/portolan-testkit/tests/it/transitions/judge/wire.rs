@@ -1,0 +1,219 @@
+//! Follows the messages of an Envoy, as an observer of its streams would. It reads neither Envoy's state nor the server's.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SCOPED_ROUTE};
+use portolan_core::{Name, TypeUrl};
+use portolan_engine::{Request, Response, Variant};
+
+use super::probe::{Bodies, Key};
+
+/// The facts that the messages of one Envoy process have shown so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Observed {
+    /// The newest version of each subscribed resource that Envoy received.
+    pub(super) received: Bodies,
+    /// When Envoy first answered the received version of a cluster. A version that it reported has the time zero.
+    pub(super) answered_clusters: BTreeMap<Name, Duration>,
+    /// The clusters whose assignment Envoy ACKed after it received their version.
+    pub(super) clusters_with_assignment: BTreeSet<Name>,
+    /// Whether a response with clusters has no answer on this stream.
+    pub(super) withholds_answer: bool,
+    pub(super) stream_start: Duration,
+    /// Whether the server lacks the memory of a stream, and Envoy has not reported its clusters since.
+    pub(super) has_unknown_past: bool,
+    /// Since when Envoy has a listener.
+    pub(super) has_listener_since: Option<Duration>,
+    /// The subscribed names of each type that Envoy requested on this stream.
+    subscriptions: BTreeMap<TypeUrl, BTreeSet<Name>>,
+}
+
+impl Observed {
+    pub(super) fn has_requested(&self, url: &TypeUrl) -> bool {
+        self.subscriptions.contains_key(url)
+    }
+
+    pub(super) fn subscribes_by_name(&self, (url, name): &Key) -> bool {
+        let names = self.subscriptions.get(url);
+        names.is_some_and(|names| names.contains(name))
+    }
+
+    pub(super) fn subscribes(&self, key @ (url, _): &Key) -> bool {
+        if is_wildcard(url) {
+            return self.has_requested(url);
+        }
+        self.subscribes_by_name(key)
+    }
+}
+
+/// The observer of one Envoy.
+#[derive(Debug, Default)]
+pub(super) struct Wire {
+    pub(super) observed: Observed,
+    /// The time of the last event. Envoy sends its requests at once.
+    pub(super) now: Duration,
+    unanswered: Vec<Unanswered>,
+    /// The version of the newest response with clusters.
+    cluster_version: String,
+}
+
+/// A response with clusters or assignments.
+#[derive(Debug)]
+struct Unanswered {
+    url: TypeUrl,
+    nonce: String,
+    /// The clusters that it concerns, in the versions that Envoy had received by then.
+    clusters: Vec<(Key, String)>,
+}
+
+impl Wire {
+    pub(super) fn note_connected(&mut self, now: Duration) {
+        self.now = now;
+        self.unanswered.clear();
+        self.observed.subscriptions.clear();
+        self.observed.withholds_answer = false;
+        self.observed.stream_start = now;
+    }
+
+    /// The bodies of the response are words.
+    pub(super) fn note_response(&mut self, now: Duration, response: &Response) {
+        self.now = now;
+        let url = &response.type_url;
+        let mut removed = response.removed.clone();
+        if response.variant == Variant::Sotw && is_wildcard(url) {
+            let kept = BTreeSet::from_iter(response.resources.iter().map(|sent| sent.name()));
+            removed = self.received_names(url);
+            removed.retain(|name| !kept.contains(name));
+        }
+        for name in removed {
+            self.replace((url.clone(), name), None);
+        }
+
+        let mut clusters = Vec::new();
+        for resource in response.resources.iter() {
+            let words = String::from_utf8(resource.body().to_vec()).expect("words");
+            self.replace((url.clone(), resource.name().clone()), Some(words));
+            // An assignment has the name of its cluster.
+            let cluster = (CLUSTER, resource.name().clone());
+            if let Some(version) = self.observed.received.0.get(&cluster) {
+                clusters.push((cluster, version.clone()));
+            }
+        }
+        if [CLUSTER, ENDPOINT].contains(url) {
+            self.unanswered.push(Unanswered {
+                url: url.clone(),
+                nonce: response.nonce.to_string(),
+                clusters,
+            });
+        }
+        if *url == CLUSTER {
+            self.observed.withholds_answer = true;
+            self.cluster_version = response.version.as_str().to_owned();
+        }
+        if self.received_names(&LISTENER).is_empty() {
+            self.observed.has_listener_since = None;
+        } else {
+            self.observed.has_listener_since.get_or_insert(now);
+        }
+    }
+
+    pub(super) fn note_request(&mut self, request: &Request) {
+        let (url, nonce) = match request {
+            Request::Sotw(request) => (&request.type_url, &request.nonce),
+            Request::Delta(request) => (&request.type_url, &request.nonce),
+            _ => unreachable!("Envoy has two variants"),
+        };
+        let url = TypeUrl::from(url.as_str());
+        if url == CLUSTER && !self.observed.has_requested(&CLUSTER) {
+            self.note_reported_clusters(request);
+        }
+        self.note_subscription(&url, request);
+        self.note_answer(&url, nonce);
+    }
+
+    fn note_reported_clusters(&mut self, request: &Request) {
+        self.observed.has_unknown_past = false;
+        let mut reported = self.received_names(&CLUSTER);
+        match request {
+            Request::Delta(request) => {
+                let listed = names(request.initial_versions.iter().map(|(name, _)| name));
+                reported.retain(|name| listed.contains(name));
+            }
+            Request::Sotw(request) if request.version == self.cluster_version => {}
+            _ => reported.clear(),
+        }
+        for name in reported {
+            self.observed.answered_clusters.insert(name, Duration::ZERO);
+        }
+    }
+
+    fn note_subscription(&mut self, url: &TypeUrl, request: &Request) {
+        let subscribed = self.observed.subscriptions.entry(url.clone()).or_default();
+        if let Request::Sotw(request) = request {
+            *subscribed = names(&request.names);
+        } else if let Request::Delta(request) = request {
+            subscribed.extend(names(&request.subscribe));
+            let unsubscribed = names(&request.unsubscribe);
+            subscribed.retain(|name| !unsubscribed.contains(name));
+        }
+        if !is_wildcard(url) {
+            let received = &mut self.observed.received.0;
+            received.retain(|(other, name), _| other != url || subscribed.contains(name));
+        }
+    }
+
+    /// An answer also covers the earlier responses of its type.
+    fn note_answer(&mut self, url: &TypeUrl, nonce: &str) {
+        let is_answered = |response: &Unanswered| response.url == *url && response.nonce == nonce;
+        let Some(last) = self.unanswered.iter().position(is_answered) else {
+            return;
+        };
+        let observed = &mut self.observed;
+        for response in self
+            .unanswered
+            .extract_if(..=last, |response| response.url == *url)
+        {
+            for (key, version) in response.clusters {
+                if observed.received.0.get(&key) != Some(&version) {
+                    continue;
+                }
+                if *url == CLUSTER {
+                    observed.answered_clusters.entry(key.1).or_insert(self.now);
+                } else {
+                    observed.clusters_with_assignment.insert(key.1);
+                }
+            }
+        }
+        let mut unanswered = self.unanswered.iter();
+        observed.withholds_answer = unanswered.any(|response| response.url == CLUSTER);
+    }
+
+    fn replace(&mut self, key: Key, words: Option<String>) {
+        let observed = &mut self.observed;
+        if key.0 == CLUSTER && observed.received.0.get(&key) != words.as_ref() {
+            observed.answered_clusters.remove(&key.1);
+            observed.clusters_with_assignment.remove(&key.1);
+        }
+        match words {
+            Some(words) => observed.received.0.insert(key, words),
+            None => observed.received.0.remove(&key),
+        };
+    }
+
+    fn received_names(&self, url: &TypeUrl) -> Vec<Name> {
+        let keys = self.observed.received.0.keys();
+        let of_type = keys.filter(|(other, _)| other == url);
+        of_type.map(|(_, name)| name.clone()).collect()
+    }
+}
+
+fn is_wildcard(url: &TypeUrl) -> bool {
+    [CLUSTER, LISTENER, SCOPED_ROUTE].contains(url)
+}
+
+fn names<'a>(encoded: impl IntoIterator<Item = &'a Bytes>) -> BTreeSet<Name> {
+    let decode = |name: &Bytes| Name::from(std::str::from_utf8(name).expect("a name"));
+    encoded.into_iter().map(decode).collect()
+}
