@@ -58,7 +58,7 @@ impl<'a> Units<'a> {
         pieces
     }
 
-    /// Whether withholding a piece would send requests to a backend that has no endpoints in `model`.
+    /// Whether withholding a piece would send requests to a backend that `model` has emptied or deleted.
     pub(crate) fn reaches_empty_backend(&self, stored: &StoredPiece, model: &Snapshot) -> bool {
         let [fallback, target] = self.sides;
         let unit = self.pieces.waiting_with([stored.piece()]);

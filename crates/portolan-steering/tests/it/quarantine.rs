@@ -309,6 +309,29 @@ async fn a_quarantine_ends_when_the_backend_of_a_withheld_move_loses_its_endpoin
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_quarantine_does_not_keep_a_route_on_a_deleted_backend() {
+    let invalid_listener = || fixture::listener("l", "r").bad();
+    let without_cluster = with(&model("b"), [invalid_listener()]);
+    let without_assignment = with(&model("b"), [invalid_listener(), fixture::cluster("a")]);
+    for deleted in [without_cluster, without_assignment] {
+        for earlier in [
+            model("a"),
+            with(&model("a"), [invalid_listener()]),
+            moved_beside_invalid_listener(),
+        ] {
+            let (replica, mut fleet) = fleet(quarantining(), 3).await;
+            replica.publish(&earlier);
+            run(&mut fleet, 30).await;
+            replica.publish(&deleted);
+            for _ in 0..30 {
+                run(&mut fleet, 1).await;
+                assert_eq!(routes(&fleet), "bbb");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_node_that_nacks_a_listener_does_not_get_an_earlier_one() {
     let (replica, mut fleet) = fleet(quarantining(), 3).await;
     replica.publish(&with(
