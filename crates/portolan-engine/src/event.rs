@@ -271,7 +271,8 @@ pub enum StepAsideReason {
     OtherChange,
     /// A request has waited 2 s for an on-demand resource of the unit.
     RequestWaits,
-    /// The unit has waited for the [maximum delay](crate::SafeTimes::with_max_update_delay).
+    /// The unit has waited for the [maximum delay](crate::SafeTimes::with_max_update_delay), or for 2 s if its cluster is neither new to
+    /// the client nor a canary.
     TimeLimit,
     /// The publication is urgent, or [`end_delays`](crate::Session::end_delays) was called.
     Overridden,

@@ -28,7 +28,7 @@ use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 #[doc(hidden)]
 pub use self::addresses::{bound_addresses, has_socket};
 #[doc(hidden)]
-pub use self::moves::former_clusters;
+pub use self::moves::{Moves, Shift};
 #[doc(hidden)]
 pub use self::names::inner_name;
 #[doc(hidden)]

@@ -9,6 +9,7 @@ use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, SECRET, VIRTUAL_H
 use portolan_core::{Facts, SourceId, Strength, TypeUrl};
 
 use super::field_path::{self, Step};
+use super::moves::weight_of;
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
 use super::wire::{self, Malformed};
 
@@ -36,6 +37,8 @@ pub(super) struct Walk<'a> {
     has_optional_mirrors: bool,
     /// Whether the current position is in such a mirror.
     in_mirror: bool,
+    /// Whether the current field is the name of a weighted cluster with the weight 0.
+    has_zero_weight: bool,
     /// Set inside the filter chain matcher of a listener with FCDS: the source of chains, and the names of inline chains.
     chains: Option<(Through, BTreeSet<&'a [u8]>)>,
     /// Set inside an on-demand certificate selector: the source of its secrets.
@@ -69,6 +72,7 @@ pub(super) fn facts(
         has_optional_mirrors: *type_url == VIRTUAL_HOST
             || (*type_url == ROUTE && !is_on(body, schema::VALIDATE_CLUSTERS.1)?),
         in_mirror: false,
+        has_zero_weight: false,
         chains: None,
         secrets: None,
     };
@@ -105,7 +109,10 @@ impl<'a> Walk<'a> {
             self.needed |= is_needed(field.needed, body)?;
             self.in_mirror =
                 self.has_optional_mirrors && std::ptr::eq(message, &schema::REQUEST_MIRROR_POLICY);
+            self.has_zero_weight =
+                std::ptr::eq(message, &schema::CLUSTER_WEIGHT) && weight_of(body)? == 0;
             let walked = self.field(field, seen[at] as usize, value);
+            self.has_zero_weight = false;
             self.in_mirror = false;
             self.needed = outside;
             walked?;
@@ -320,6 +327,7 @@ impl<'a> Walk<'a> {
             strength,
             own_stream: through.is_some_and(|through| through.own_stream),
             mirror: self.in_mirror,
+            zero_weight: self.has_zero_weight,
             source: through.map(|through| through.source),
         };
         self.found

@@ -42,6 +42,7 @@ pub struct FoundReference<'a> {
     pub strength: Strength,
     pub own_stream: bool,
     pub mirror: bool,
+    pub zero_weight: bool,
     pub source: Option<SourceId>,
 }
 
@@ -172,12 +173,17 @@ impl FoundReference<'_> {
         self.name == other.name && self.target == other.target && self.source == other.source
     }
 
-    /// A hard reference is stronger than a soft one. Of two with the same strength, that of a mirror is the weaker one.
+    /// A hard reference is stronger than a soft one. Of two with the same strength, that of a mirror is the weaker one,
+    /// and after it that with the weight 0.
     fn is_stronger_than(&self, other: &Self) -> bool {
         if self.strength != other.strength {
             return self.strength > other.strength;
         }
-        other.mirror && !self.mirror
+        if self.mirror != other.mirror {
+            return other.mirror;
+        }
+        let are_needed = self.strength == Strength::Hard && !self.mirror;
+        are_needed && other.zero_weight && !self.zero_weight
     }
 }
 
@@ -194,6 +200,7 @@ impl Entry<'_> {
             strength: self.found.strength,
             own_stream: self.found.own_stream,
             mirror: self.found.mirror,
+            zero_weight: self.found.zero_weight,
             source: self.found.source,
         }
     }
@@ -223,6 +230,7 @@ mod tests {
             let mut reference = Reference::new(found.target, &*found.name, path.to_owned())
                 .with_strength(found.strength)
                 .with_mirror(found.mirror)
+                .with_zero_weight(found.zero_weight)
                 .with_own_stream(found.own_stream);
             if let Some(source) = found.source {
                 reference = reference.with_source(source);
@@ -232,7 +240,11 @@ mod tests {
             let Some(earlier) = self.found.get_mut(index) else {
                 return self.found.push(reference);
             };
-            if (found.strength, !found.mirror) > (earlier.strength(), !earlier.is_mirror()) {
+            let rank = |reference: &Reference| {
+                let is_direct = !reference.is_mirror();
+                (reference.strength(), is_direct, reference.gets_requests())
+            };
+            if rank(&reference) > rank(earlier) {
                 *earlier = reference;
             }
         }
@@ -245,14 +257,15 @@ mod tests {
 
     fn found_reference() -> impl Strategy<Value = FoundReference<'static>> {
         let name = "[a-h]|xdstp://a/T/x\\?[ab]=1&[ab]=2";
-        (name, 0..2_usize, any::<[bool; 4]>()).prop_map(|(name, target, flags)| {
-            let [is_hard, own_stream, mirror, has_source] = flags;
+        (name, 0..2_usize, any::<[bool; 5]>()).prop_map(|(name, target, flags)| {
+            let [is_hard, own_stream, mirror, zero_weight, has_source] = flags;
             FoundReference {
                 target: &TARGETS[target],
                 name: name.into(),
                 strength: [Strength::Soft, Strength::Hard][usize::from(is_hard)],
                 own_stream,
                 mirror,
+                zero_weight,
                 source: has_source.then(|| SourceId::of(b"ads")),
             }
         })
@@ -298,6 +311,7 @@ mod tests {
                     strength: Strength::Hard,
                     own_stream: false,
                     mirror: false,
+                    zero_weight: false,
                     source: None,
                 };
                 collector.add(found, |_| WrittenPath::Constant("cluster"));

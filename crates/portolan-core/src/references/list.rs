@@ -97,6 +97,7 @@ pub(super) struct BorrowedReference<'a> {
     pub(super) strength: Strength,
     pub(super) own_stream: bool,
     pub(super) mirror: bool,
+    pub(super) zero_weight: bool,
     pub(super) source: Option<SourceId>,
 }
 
@@ -109,6 +110,7 @@ impl<'a> BorrowedReference<'a> {
             strength: reference.strength,
             own_stream: reference.own_stream,
             mirror: reference.mirror,
+            zero_weight: reference.zero_weight,
             source: reference.source,
         }
     }
@@ -126,6 +128,7 @@ impl<'a> BorrowedReference<'a> {
             strength: self.strength,
             own_stream: self.own_stream,
             mirror: self.mirror,
+            zero_weight: self.zero_weight,
             source: self.source,
         }
     }

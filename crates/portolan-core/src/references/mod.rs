@@ -171,6 +171,7 @@ pub struct Reference {
     strength: Strength,
     own_stream: bool,
     mirror: bool,
+    zero_weight: bool,
     source: Option<SourceId>,
 }
 
@@ -189,6 +190,7 @@ impl Reference {
             strength: Strength::Hard,
             own_stream: false,
             mirror: false,
+            zero_weight: false,
             source: None,
         }
     }
@@ -211,6 +213,14 @@ impl Reference {
     #[must_use]
     pub fn with_mirror(mut self, on: bool) -> Self {
         self.mirror = on;
+        self
+    }
+
+    /// Marks a cluster that has the weight 0 in each route of the resource. Default: `false`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_zero_weight(mut self, on: bool) -> Self {
+        self.zero_weight = on;
         self
     }
 
@@ -264,6 +274,13 @@ impl Reference {
     #[must_use]
     pub fn is_needed(&self) -> bool {
         self.strength() == Strength::Hard && !self.mirror
+    }
+
+    /// Whether the referenced resource is [needed](Self::is_needed), and is no cluster with the weight 0.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn gets_requests(&self) -> bool {
+        self.is_needed() && !self.zero_weight
     }
 
     /// The `ConfigSource` that the client requests the resource through, or `None` if the message does not contain one.

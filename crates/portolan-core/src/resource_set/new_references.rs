@@ -7,7 +7,7 @@ use crate::{Name, Reference, References, Resource, TypeUrl};
 const FEW: usize = 4;
 
 /// A [hard](crate::Strength::Hard) reference that the previous version of a resource did not have.
-/// [Mirrors](crate::Reference::is_mirror) do not count.
+/// [Mirrors](crate::Reference::is_mirror) and clusters with the weight 0 do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewReference {
     referrer: Name,
@@ -45,7 +45,7 @@ pub(super) fn between(
     for resource in upserts {
         let own = references_of(Some(resource), references);
         let former = references_of(old.get(resource.name()), references);
-        for (target, name) in only_in(own, former, Reference::is_needed) {
+        for (target, name) in only_in(own, former, Reference::gets_requests) {
             found.push(NewReference {
                 referrer: resource.name().clone(),
                 target: target.clone(),

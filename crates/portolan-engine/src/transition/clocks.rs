@@ -9,6 +9,7 @@ use core::time::Duration;
 use portolan_core::{Name, TypeUrl};
 
 use super::cluster_stream::ClusterStream;
+use super::known_clusters::AnsweredClusters;
 use super::plan::Key;
 use super::waits::{BYTES_PER_NAME, Waits};
 
@@ -24,6 +25,8 @@ pub(crate) struct Clocks {
     pub(super) cluster_stream: ClusterStream,
     /// The client has not answered a response with clusters. If one of them is warming, the next stream starts without clusters.
     pub(super) may_be_warming: bool,
+    /// The clusters that are active meanwhile, if the server knows them.
+    pub(super) answered_clusters: Option<AnsweredClusters>,
 }
 
 impl Clocks {
@@ -42,6 +45,11 @@ impl Clocks {
         let mut size = self.waits.size();
         for (_, name) in self.removals.keys() {
             size += name.len() + BYTES_PER_NAME;
+        }
+        if let Some(answered) = &self.answered_clusters {
+            for name in &answered.uncertain {
+                size += name.len() + size_of::<Name>();
+            }
         }
         size
     }
@@ -86,6 +94,10 @@ impl PreviousStream {
         self.0
             .as_ref()
             .is_some_and(|clocks| clocks.has_stepped_aside)
+    }
+
+    pub(super) fn answered_clusters(&self) -> Option<&AnsweredClusters> {
+        self.0.as_ref()?.answered_clusters.as_ref()
     }
 
     /// The clock of a resource whose removal the stream delayed.

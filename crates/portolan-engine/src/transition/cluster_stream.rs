@@ -12,13 +12,9 @@
 //! | The node has a CDS stream to this server. | elsewhere |
 //! | No request for clusters follows within the time limit of a wait. | elsewhere |
 
-use alloc::boxed::Box;
 use core::time::Duration;
 
-use portolan_core::{Resource, ResourceSet};
-
 use super::context::Context;
-use super::times::RESUME_TIME;
 
 /// The source of a client's clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,14 +33,7 @@ pub(super) enum ClusterStream {
 pub(super) struct ClusterRequest {
     stream: ClusterStream,
     /// Only while the stream of clusters is [unknown](ClusterStream::Unknown).
-    awaited: Option<Box<Awaited>>,
-}
-
-#[derive(Debug)]
-struct Awaited {
-    since: Duration,
-    /// The published clusters at that time.
-    clusters: ResourceSet,
+    awaited_since: Option<Duration>,
 }
 
 impl ClusterRequest {
@@ -59,45 +48,29 @@ impl ClusterRequest {
 
     pub(super) fn note_requested(&mut self) {
         self.stream = ClusterStream::Requested;
-        self.awaited = None;
+        self.awaited_since = None;
     }
 
     pub(super) fn note_elsewhere(&mut self) {
         self.stream = ClusterStream::Elsewhere;
-        self.awaited = None;
+        self.awaited_since = None;
     }
 
     /// Whether the server waits for a request that may never come.
     pub(super) fn is_awaited(&self) -> bool {
-        self.awaited.is_some()
+        self.awaited_since.is_some()
     }
 
     /// Starts the wait for the request, unless it is running.
     pub(super) fn start_waiting(&mut self, cx: &Context<'_>) {
-        if self.awaited.is_none() {
-            self.awaited = Some(Box::new(Awaited {
-                since: cx.now,
-                clusters: cx.published_clusters().cloned().unwrap_or_default(),
-            }));
-        }
+        self.awaited_since.get_or_insert(cx.now);
     }
 
     /// Whether a warming Envoy would have requested clusters by now.
     pub(super) fn is_overdue(&self, cx: &Context<'_>) -> bool {
-        let Some(awaited) = &self.awaited else {
+        let Some(since) = self.awaited_since else {
             return false;
         };
-        cx.has_passed(awaited.since, cx.times.max_update_delay())
-    }
-
-    /// Whether a cluster is older than the change that now refers to it, so that the client probably has it from elsewhere.
-    pub(super) fn is_older_than_change(&self, cx: &Context<'_>, cluster: &Resource) -> bool {
-        let Some(awaited) = &self.awaited else {
-            return false;
-        };
-        // The changes of the first second were published while the client was disconnected.
-        let is_later_change = cx.has_passed(awaited.since, RESUME_TIME);
-        let before = awaited.clusters.get(cluster.name());
-        is_later_change && before.is_some_and(|before| before.same_content(cluster))
+        cx.has_passed(since, cx.times.max_update_delay())
     }
 }

@@ -19,6 +19,7 @@ use super::client_state::Status;
 use super::clocks::{PreviousStream, RemovalClock};
 use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
+use super::known_clusters::KnownClusters;
 use super::plan::{Plan, RemovalDetails};
 use crate::{RemovalDelay, RemovalDelayEnd};
 
@@ -64,6 +65,7 @@ impl DelayedRemovals {
         change: &TypeChange<'_>,
         kept: &KeptReferrers<'_>,
         former_users: &FormerUsers,
+        known_clusters: &KnownClusters,
         previous_stream: &PreviousStream,
         plan: &mut Plan,
     ) {
@@ -101,6 +103,12 @@ impl DelayedRemovals {
                 end = Some(RemovalDelayEnd::Unsubscribed);
             } else if end.is_none() && cannot_stay(cx, name) {
                 end = Some(RemovalDelayEnd::Overridden);
+            } else if end.is_none()
+                && let Some(cluster) = change.from.get(name)
+                && known_clusters.was_never_active(cx, cluster)
+            {
+                // No connection uses the cluster. While it warms, Envoy ACKs no clusters, and requests none after a reconnect.
+                end = Some(RemovalDelayEnd::Unreferenced);
             }
             if let Some(end) = end {
                 ends.insert(name, end);

@@ -20,6 +20,7 @@ use super::changes::{ChangedTypes, TypeChange};
 use super::client_state::ClientState;
 use super::clocks::PreviousStream;
 use super::context::Context;
+use super::known_clusters::KnownClusters;
 use super::new_clusters::{NewClusterSearch, NewClusters};
 use super::plan::Plan;
 use super::times::{Limit, earliest};
@@ -93,6 +94,7 @@ impl DelayedUpdates {
         &mut self,
         cx: &Context<'_>,
         changes: &ChangedTypes<'_>,
+        known_clusters: &KnownClusters,
         is_resuming: bool,
         previous_stream: &PreviousStream,
     ) -> Option<NewClusters> {
@@ -105,6 +107,7 @@ impl DelayedUpdates {
             cx,
             changes,
             warming: &self.warming,
+            known_clusters,
             acked_sets: &self.acked_sets,
             previous_stream,
             is_resuming,
@@ -189,6 +192,12 @@ impl DelayedUpdates {
     pub(super) fn commit_all(&mut self, cx: &Context<'_>, plan: &mut Plan) {
         self.forget_waits();
         self.reports.end_all(cx, plan);
+    }
+
+    /// Permits all units for a client that has no old version of them, although their clusters may not be active.
+    pub(super) fn commit_for_new_client(&mut self, cx: &Context<'_>, plan: &mut Plan) {
+        self.warming.note_early_commit();
+        self.commit_all(cx, plan);
     }
 
     /// Ends all delays, although their clusters may not be active.

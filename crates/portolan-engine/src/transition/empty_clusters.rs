@@ -4,7 +4,7 @@
 use alloc::collections::BTreeSet;
 
 use portolan_core::{Name, References, Resource, Selection, Snapshot, TypeUrl};
-use portolan_references::former_clusters;
+use portolan_references::Moves;
 
 use super::changes::TypeChange;
 use super::client_state::ClientState;
@@ -70,21 +70,24 @@ pub(super) fn is_empty(cx: &Context<'_>, cluster: &Resource) -> bool {
     false
 }
 
-/// Whether the change of a referrer from `old` to `new` takes requests from a working backend to a cluster that
-/// [lacks endpoints](lacks_endpoints).
+/// Whether the change of a referrer takes requests from a working backend to this cluster.
 pub(super) fn leaves_working_backend(
     cx: &Context<'_>,
     clusters: &TypeChange<'_>,
-    old: &Resource,
-    new: &Resource,
+    moves: &Moves,
     cluster: &Name,
 ) -> bool {
-    let former = former_clusters(old, new, cluster, cx.config.references());
-    former.iter().any(|name| is_working(cx, clusters, name))
+    for shift in &moves.shifts {
+        let mut losing = shift.losing.iter();
+        if shift.gaining.contains(cluster) && losing.any(|name| is_working(cx, clusters, name)) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Whether a cluster serves requests during a wait. A removed one does, because its removal is delayed too.
-fn is_working(cx: &Context<'_>, clusters: &TypeChange<'_>, name: &Name) -> bool {
+pub(super) fn is_working(cx: &Context<'_>, clusters: &TypeChange<'_>, name: &Name) -> bool {
     match clusters.to.get(name).or_else(|| clusters.from.get(name)) {
         Some(cluster) => !lacks_endpoints(cx, cluster),
         // A reconnected client can have a removed cluster whose content the server does not know.

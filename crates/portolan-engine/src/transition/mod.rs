@@ -11,10 +11,11 @@
 //! A *pending* entry is a name without content. In a publication, it is a resource that is being looked up. In the client's previous
 //! set, it can also be a resource whose version the server does not know (`resumed_resources`).
 //!
-//! Three rules keep a transition from doing worse than sending everything in order:
+//! Four rules limit the harm that a delay can do:
 //!
 //! - Referrers that decide about a request together are a unit, and wait as a whole (`units`).
 //! - A unit waits only while its previous version is known to work as it was published (`preconditions`).
+//! - A unit waits longer than 2 s only with evidence that the wait protects requests (`evidence`).
 //! - A removal waits only for the previous versions that referred to the removed resource (`former_users`).
 //!
 //! # Example
@@ -39,7 +40,7 @@
 //! | Which resources changed, and which belong together? | `changes`, `units` |
 //! | May a unit wait? | `preconditions`, `backends`, `baseline`, `size` |
 //! | For which clusters? | `new_clusters`, `warming`, `empty_clusters` |
-//! | For how long? | `delayed_updates`, `waits`, `times`; the events: `update_reports` |
+//! | For how long? | `evidence`, `known_clusters`, `delayed_updates`, `waits`, `times`; the events: `update_reports` |
 //! | How long does a removed resource remain? | `removals`, and below it `delayed_removals`, `former_users`, `draining_routes` |
 //! | Which resources does a reconnecting client have? | `claim`, `resume`, `resumed_resources`, `acked_sets`, `other_replica` |
 //! | Which state does it keep from its previous stream? | `clocks` |
@@ -56,7 +57,7 @@
 //! | Set `with_draining` if connections of a replaced listener keep using it, and `with_split` if two of its resources can collide, as ports do. | the same | Its clusters are removed after the grace period, and colliding resources are separate units. |
 //! | Describe its references, and the references of other types to it. | `ROOTS` and the tables in `portolan-references/src/schema/` | It waits for no cluster, keeps none, and joins no listener's unit. |
 //! | If it decides about a request, append it to `CONFIGURATION`, and check the rules that name single types in `portolan-references/src/pieces/`. Stored ids of configurations depend on that list. | `portolan-core/src/internal/configuration.rs` | Each replaced backend that it uses ends its wait (`backends::is_comparable`). |
-//! | If it has routes with matches, compare them by these. | `portolan-references/src/moves.rs` | A move to an empty cluster is recognised by the position of the reference. |
+//! | If it has routes whose match is not their first field, compare them by their match. | `key_of` in `portolan-references/src/moves.rs` | A move to an empty cluster counts as a new route, and does not wait. |
 //! | Add it to the model of Envoy and to the random histories. | `EnvoyClient` and `tests/it/transitions/` in `portolan-testkit` | No test notices a lost request. |
 //!
 //! A type that others must *wait for* is a larger change, because there is one type each of clusters, endpoints, listeners and route
@@ -76,7 +77,9 @@ mod delayed_removals;
 mod delayed_updates;
 mod draining_routes;
 mod empty_clusters;
+mod evidence;
 mod former_users;
+mod known_clusters;
 mod new_clusters;
 mod other_replica;
 mod overrides;

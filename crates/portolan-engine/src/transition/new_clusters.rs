@@ -3,14 +3,16 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use portolan_core::{Name, NewReference, Resource};
+use portolan_core::{Name, NewReference, Reference, Resource};
+use portolan_references::Moves;
 
 use super::acked_sets::AckedSets;
 use super::changes::{ChangedTypes, TypeChange};
-use super::client_state::Status;
 use super::clocks::PreviousStream;
 use super::context::Context;
 use super::empty_clusters::{lacks_endpoints, leaves_working_backend};
+use super::evidence::is_only_a_canary;
+use super::known_clusters::KnownClusters;
 use super::plan::Key;
 use super::units::Unit;
 use super::warming::{NewCluster, Warming};
@@ -22,6 +24,8 @@ pub(super) struct NewClusters {
     by_referrer: BTreeMap<Key, Vec<Name>>,
     /// The resources that move requests from a working backend to a cluster without endpoints, with that cluster.
     moves_to_empty: BTreeSet<(Key, Name)>,
+    /// The comparisons of the resources that newly refer to a cluster without endpoints.
+    moves: BTreeMap<Key, Moves>,
 }
 
 impl NewClusters {
@@ -52,12 +56,50 @@ impl NewClusters {
                     .entry(name.clone())
                     .or_insert_with(|| self.clusters[name]);
                 if self.moves_to_empty.contains(&(key.clone(), name.clone())) {
-                    // The cluster may be active, but this unit waits as if its endpoints had not been sent.
-                    cluster.status = cluster.status.min(Status::Unsent);
+                    cluster.is_empty_target = true;
                 }
             }
         }
+        if unit.is_canary {
+            for cluster in of_unit.values_mut() {
+                cluster.is_in_canary = true;
+            }
+        }
         of_unit
+    }
+
+    /// Marks the units that move requests to an empty cluster, and change nothing else.
+    pub(super) fn mark_canaries(
+        &self,
+        cx: &Context<'_>,
+        changes: &ChangedTypes<'_>,
+        acked_sets: &AckedSets,
+        units: &mut [Unit],
+    ) {
+        let is_canary = |key @ (url, name): &Key| {
+            if let Some(moves) = self.moves.get(key) {
+                return is_only_a_canary(cx, &changes.clusters, moves);
+            }
+            let Some(change) = changes.referrers.iter().find(|change| change.url() == url) else {
+                return false;
+            };
+            // An added or removed resource, or one in an unknown version, is another change.
+            let (Some(old), Some(new)) =
+                (acked_sets.old_version(change, name), change.to.get(name))
+            else {
+                return false;
+            };
+            let moves = Moves::between(old, new, cx.config.references());
+            is_only_a_canary(cx, &changes.clusters, &moves)
+        };
+        for unit in units {
+            // Only a unit with an empty cluster pays for the comparison of its other members.
+            let has_empty_target = self
+                .moves_to_empty
+                .iter()
+                .any(|(key, _)| unit.has_member(key));
+            unit.is_canary = has_empty_target && unit.keys().all(is_canary);
+        }
     }
 }
 
@@ -66,6 +108,7 @@ pub(super) struct NewClusterSearch<'a> {
     pub(super) cx: &'a Context<'a>,
     pub(super) changes: &'a ChangedTypes<'a>,
     pub(super) warming: &'a Warming,
+    pub(super) known_clusters: &'a KnownClusters,
     pub(super) acked_sets: &'a AckedSets,
     pub(super) previous_stream: &'a PreviousStream,
     /// Whether a reconnected client may still request further types.
@@ -93,11 +136,20 @@ impl NewClusterSearch<'_> {
             // The cluster is in the client's bootstrap, or nowhere. No wait would change that.
             return;
         }
+        if published.is_some_and(|cluster| !self.is_subscribed(cluster)) {
+            // The client requests an on-demand cluster only when it has a route to it.
+            return;
+        }
         found
             .clusters
             .entry(name.clone())
             .or_insert_with(|| match published {
-                Some(cluster) => self.warming.new_cluster(self.cx, cluster, self.is_resuming),
+                Some(cluster) => self.warming.new_cluster(
+                    self.cx,
+                    cluster,
+                    self.known_clusters,
+                    self.is_resuming,
+                ),
                 None => NewCluster::awaiting_removal(),
             });
 
@@ -105,11 +157,19 @@ impl NewClusterSearch<'_> {
         let of_referrer = found.by_referrer.entry(change.key(referrer)).or_default();
         of_referrer.push(name.clone());
         if let Some(cluster) = published
-            && self.is_move_to_empty(change, referrer, cluster)
+            && self.is_move_to_empty(change, referrer, cluster, &mut found.moves)
         {
             found
                 .moves_to_empty
                 .insert((change.key(referrer), name.clone()));
+        }
+    }
+
+    /// Whether the client's subscription covers a cluster, or will when it requests clusters.
+    fn is_subscribed(&self, cluster: &Resource) -> bool {
+        match self.cx.clusters() {
+            Some(client) => client.subscription().covers(cluster),
+            None => !cluster.on_demand(),
         }
     }
 
@@ -138,6 +198,7 @@ impl NewClusterSearch<'_> {
         change: &TypeChange<'_>,
         referrer: &Name,
         cluster: &Resource,
+        compared: &mut BTreeMap<Key, Moves>,
     ) -> bool {
         let cx = self.cx;
         if !lacks_endpoints(cx, cluster) {
@@ -151,10 +212,17 @@ impl NewClusterSearch<'_> {
             return false;
         };
         // If `change.from` has an unknown version, all references count as new. The ACKed version may have this one already.
-        let mut old_clusters = cx.facts(old).references_to(cx.cluster_type.url());
-        if old_clusters.any(|name| name == cluster.name()) {
+        let is_same = |reference: &Reference| {
+            reference.name() == cluster.name()
+                && reference.target() == cluster.type_url()
+                && reference.gets_requests()
+        };
+        if cx.facts(old).references().iter().any(is_same) {
             return false;
         }
-        leaves_working_backend(cx, &self.changes.clusters, old, new, cluster.name())
+        let moves = compared
+            .entry(change.key(referrer))
+            .or_insert_with(|| Moves::between(old, new, cx.config.references()));
+        leaves_working_backend(cx, &self.changes.clusters, moves, cluster.name())
     }
 }

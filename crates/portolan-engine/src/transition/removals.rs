@@ -17,6 +17,7 @@ use super::delayed_removals::{DelayedRemovals, KeptReferrers};
 use super::draining_routes::DrainingRoutes;
 use super::empty_clusters;
 use super::former_users::FormerUsers;
+use super::known_clusters::KnownClusters;
 use super::plan::{Key, Plan};
 use super::resume::Resume;
 use super::times::{SafeTimes, earliest};
@@ -36,6 +37,7 @@ pub(super) struct RemovalInputs<'a> {
     /// The units that this plan delays.
     pub(super) waits: &'a Waits,
     pub(super) resume: &'a Resume,
+    pub(super) known_clusters: &'a KnownClusters,
     pub(super) previous_stream: &'a PreviousStream,
     /// The snapshot of the last plan.
     pub(super) last_permitted: Option<&'a Snapshot>,
@@ -129,6 +131,7 @@ impl Removals {
             clusters,
             &kept_referrers,
             &self.former_users,
+            inputs.known_clusters,
             inputs.previous_stream,
             plan,
         );

@@ -97,6 +97,19 @@ pub(super) fn acked_set(
     known.find(version)
 }
 
+/// The clusters of a response with this version, if the server knows them.
+pub(super) fn clusters_of_version(
+    cx: &Context<'_>,
+    view: &dyn View,
+    version: &str,
+) -> Option<ResourceSet> {
+    let known = KnownSets {
+        published: cx.published_clusters()?,
+        history: view.history(cx.cluster_type.url()),
+    };
+    known.clusters(version)
+}
+
 /// The resources of a type that refer to clusters which the client did not have when it reconnected, or whose endpoints
 /// are missing. Unless the client has these resources, they are new to it, regardless of when it subscribes to them.
 ///

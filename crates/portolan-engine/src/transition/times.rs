@@ -3,7 +3,7 @@ use core::time::Duration;
 /// How long a resource is delayed for a possible NACK of its cluster, if the client can use the cluster immediately.
 const NACK_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a unit waits because of another change: for its cluster, or for an ACK that its cluster prevents.
+/// How long a unit waits without [evidence](super::evidence), or at the cost of another change.
 pub(super) const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// The time that a reconnecting client has to request its next type. The server removes none of its clusters earlier.
@@ -82,8 +82,9 @@ impl SafeTimes {
     /// `Duration::MAX` sets no limit. [`Event::UpdateDelayEnded`](crate::Event::UpdateDelayEnded) reports updates that
     /// reached it.
     ///
-    /// The cluster of another change costs a delayed update at most 2 s, whatever this limit is. That includes the clusters of
-    /// earlier publications, if a later one changes the delayed listener or its routes again.
+    /// The limit applies while a cluster is new to the client and not active yet, or while the update only shifts requests from
+    /// clusters with endpoints to empty ones. Any other update waits at most 2 s, unless the client NACKed its cluster. So does an
+    /// update for the clusters of earlier publications, if a later one changes the delayed listener or its routes again.
     #[must_use]
     pub fn with_max_update_delay(mut self, time: Duration) -> Self {
         self.max_update_delay = time;
@@ -171,7 +172,7 @@ pub(super) enum Limit {
     Nack,
     /// The cluster is not active, and others would pay for a longer wait.
     Short,
-    /// The cluster is not active.
+    /// The cluster is not active. Without evidence, the wait ends before this limit.
     Full,
 }
 

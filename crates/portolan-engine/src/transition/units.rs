@@ -41,6 +41,8 @@ pub(super) struct Unit {
     pub(super) is_guessed: bool,
     /// The unit opens an address on which the client refuses connections meanwhile.
     pub(super) adds_listener: bool,
+    /// The unit only shifts requests to clusters without endpoints.
+    pub(super) is_canary: bool,
 }
 
 impl Unit {
@@ -85,6 +87,7 @@ impl Unit {
             nacked,
             is_guessed,
             adds_listener: adds_listener(cx, changes, pieces),
+            is_canary: false,
             resources,
         })
     }

@@ -1,6 +1,7 @@
 //! The clocks of delayed units. They continue through later publications, and through a reconnect to the same process.
 //!
-//! A unit has a clock for each of its new clusters, and waits until the last of them ends. With the default times:
+//! A unit has a clock for each of its new clusters, and waits until the last of them ends. A clock without [`Evidence`] ends after the
+//! short wait. With the default times, and two clusters that are on their way:
 //!
 //! | time | event | clock of `v2` | clock of `v3` |
 //! |---|---|---|---|
@@ -17,6 +18,7 @@ use portolan_core::{Name, Resource, TypeUrl, Version};
 
 use super::client_state::Status;
 use super::context::Context;
+use super::evidence::Evidence;
 use super::plan::Key;
 use super::times::{Limit, SHORT_WAIT, earliest};
 use super::units::Unit;
@@ -96,9 +98,13 @@ impl Waits {
         self.units.push(wait);
     }
 
-    /// Starts the time limits again.
+    /// Starts the time limits again, when a reconnected client requests clusters.
     pub(super) fn restart(&mut self, now: Duration) {
         for wait in &mut self.units {
+            for clock in wait.clusters.values_mut() {
+                // A cluster that the client reports is no longer on its way.
+                clock.evidence = None;
+            }
             if wait.is_restored {
                 // A client could otherwise extend its limits by each reconnect.
                 continue;
@@ -154,6 +160,8 @@ impl Waits {
 pub(super) struct Wait {
     /// The start of the unit's time limit.
     since: Duration,
+    /// Since when none of the unit's clusters has evidence. Clusters that join later do not start the short wait again.
+    unproven_since: Option<Duration>,
     /// Whether the wait began on an earlier stream.
     is_restored: bool,
     /// The clusters to which the unit newly refers.
@@ -178,6 +186,7 @@ impl Wait {
     ) -> Self {
         let mut wait = Self {
             since: cx.now,
+            unproven_since: None,
             is_restored: false,
             clusters: BTreeMap::new(),
         };
@@ -208,12 +217,18 @@ impl Wait {
             }
             if takes_start {
                 self.since = self.since.min(earlier.since);
+                self.unproven_since = earliest(self.unproven_since, earlier.unproven_since);
             }
             if origin == Origin::PreviousStream || earlier.is_restored {
                 self.is_restored = true;
             }
             for (name, earlier_clock) in &earlier.clusters {
-                let clock = self.clusters.entry(name.clone()).or_insert(*earlier_clock);
+                let mut taken = *earlier_clock;
+                if origin == Origin::PreviousStream {
+                    // Each stream finds its own evidence, because the client may have got the cluster in between.
+                    taken.evidence = None;
+                }
+                let clock = self.clusters.entry(name.clone()).or_insert(taken);
                 clock.short_since = earliest(clock.short_since, earlier_clock.short_since);
                 if is_changed_again {
                     clock.short_since = earliest(clock.short_since, Some(cx.now));
@@ -247,20 +262,12 @@ impl Wait {
         if self.delays_finished_change(clusters) {
             self.start_short_wait(cx.now);
         }
-        let is_ack_blocked = ack_blockers
-            .iter()
-            .any(|name| self.is_of_other_change(name));
+        self.update_evidence(cx, clusters, ack_blockers);
         // The limit of the unit also bounds clusters that join later. Constant changes could otherwise delay it forever.
         let unit_deadline = self.since.saturating_add(cx.times.max_update_delay());
 
         let mut ends = Vec::new();
-        for ((name, cluster), clock) in clusters.iter().zip(self.clusters.values_mut()) {
-            if is_ack_blocked && cluster.awaits_ack() {
-                // This cluster may be active already, and the server cannot find out while the other one is warming.
-                clock.ack_blocked_since.get_or_insert(cx.now);
-            } else {
-                clock.ack_blocked_since = None;
-            }
+        for ((name, cluster), clock) in clusters.iter().zip(self.clusters.values()) {
             if !cluster.is_active() {
                 ends.push(clock.end(cx, name, cluster.limit(), unit_deadline));
             }
@@ -292,6 +299,32 @@ impl Wait {
             }
             clock.is_stopped = cluster.status == Status::Nacked && nack_stops_clock;
         }
+    }
+
+    /// Starts the short wait of each cluster without evidence, and stops that of the others.
+    fn update_evidence(
+        &mut self,
+        cx: &Context<'_>,
+        clusters: &BTreeMap<Name, NewCluster>,
+        ack_blockers: &BTreeSet<Name>,
+    ) {
+        let is_ack_blocked = ack_blockers
+            .iter()
+            .any(|name| self.is_of_other_change(name));
+        let start = self.unproven_since.unwrap_or(cx.now);
+        let mut has_evidence = false;
+        for (cluster, clock) in clusters.values().zip(self.clusters.values_mut()) {
+            clock.is_ack_hidden = is_ack_blocked && cluster.awaits_ack();
+            clock.evidence = Evidence::find(cluster, clock.evidence, clock.is_ack_hidden);
+            has_evidence |= clock.evidence.is_some();
+            // An active cluster has no wait. Its next assignment must not find the short wait used up.
+            if clock.evidence.is_some() || cluster.is_active() {
+                clock.unproven_since = None;
+            } else {
+                clock.unproven_since.get_or_insert(start);
+            }
+        }
+        self.unproven_since = if has_evidence { None } else { Some(start) };
     }
 
     /// Only the first cause starts the short wait of a cluster. Later ones must not extend it.
@@ -335,8 +368,12 @@ struct ClusterClock {
     since: Duration,
     /// Since when the wait is at the cost of others, for example because a later publication changed the unit again.
     short_since: Option<Duration>,
-    /// Since when the cluster of another change keeps the client from ACKing this one. It also starts the short wait, but can end.
-    ack_blocked_since: Option<Duration>,
+    /// The evidence at the last plan.
+    evidence: Option<Evidence>,
+    /// Since when there is no evidence. That also starts the short wait, but can end.
+    unproven_since: Option<Duration>,
+    /// The cluster of another change keeps the client from ACKing this one.
+    is_ack_hidden: bool,
     /// The client NACKed the cluster at the last plan, so the time limit starts with the next version.
     is_stopped: bool,
 }
@@ -351,7 +388,9 @@ impl ClusterClock {
             first_needed: now,
             since: now,
             short_since,
-            ack_blocked_since: None,
+            evidence: None,
+            unproven_since: None,
+            is_ack_hidden: false,
             is_stopped: false,
         }
     }
@@ -378,12 +417,13 @@ impl ClusterClock {
             end.at = own_deadline.min(unit_deadline);
         }
         // The short wait runs from the first of its two causes, and also ends the wait for a NACKed cluster.
-        if let Some(since) = earliest(self.short_since, self.ack_blocked_since) {
+        if let Some(since) = earliest(self.short_since, self.unproven_since) {
             let short_deadline = since.saturating_add(SHORT_WAIT);
             if short_deadline < end.at {
                 end.at = short_deadline;
                 // A static cluster counts as ready, whichever time ends the wait for its NACK.
-                if limit != Limit::Nack {
+                let is_for_other_change = self.short_since.is_some() || self.is_ack_hidden;
+                if limit != Limit::Nack && is_for_other_change {
                     end.limit = Limit::Short;
                 }
             }

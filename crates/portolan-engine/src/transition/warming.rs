@@ -12,6 +12,7 @@ use portolan_core::{Name, ReadyWhen, Reference, Resource, ResourceSet};
 
 use super::client_state::{ClientState, Status};
 use super::context::{Context, clusters_of};
+use super::known_clusters::KnownClusters;
 use super::times::Limit;
 use crate::Nonce;
 
@@ -138,13 +139,20 @@ impl Warming {
         &self,
         cx: &Context<'_>,
         cluster: &Resource,
+        known: &KnownClusters,
         is_resuming: bool,
     ) -> NewCluster {
-        NewCluster {
-            status: self.status(cx, cluster, is_resuming),
-            ready_when: cx.facts(cluster).ready_when(),
-            is_of_earlier_change: false,
+        let status = if cx.clusters().is_none() && known.has_answered(cluster) {
+            // The client ACKed the cluster on its previous stream, and this stream cannot have changed it.
+            self.endpoints_status(cx, cluster, is_resuming)
+        } else {
+            self.status(cx, cluster, is_resuming)
+        };
+        let mut novelty = Novelty::Known;
+        if status != Status::Acked && known.is_new(cx, cluster) {
+            novelty = Novelty::New;
         }
+        NewCluster::new(status, cx.facts(cluster).ready_when(), novelty)
     }
 
     /// The status of a cluster together with its endpoints. The cluster is active if it is [`Status::Acked`].
@@ -182,12 +190,7 @@ impl Warming {
     }
 
     /// The status of the cluster's endpoints, as far as this stream delivers them.
-    pub(super) fn endpoints_status(
-        &self,
-        cx: &Context<'_>,
-        cluster: &Resource,
-        is_resuming: bool,
-    ) -> Status {
+    fn endpoints_status(&self, cx: &Context<'_>, cluster: &Resource, is_resuming: bool) -> Status {
         let through = self.sent_by.get(cluster.name()).copied();
         let mut lowest = Status::Acked;
         for name in assignments_on_this_stream(cx, cluster) {
@@ -250,22 +253,43 @@ impl Warming {
 pub(super) struct NewCluster {
     pub(super) status: Status,
     ready_when: ReadyWhen,
+    pub(super) novelty: Novelty,
     /// An earlier publication brought the cluster for another resource, so it costs this change only the short wait.
     pub(super) is_of_earlier_change: bool,
+    /// The cluster has no endpoints, and the unit moves requests there from a working backend.
+    pub(super) is_empty_target: bool,
+    /// The whole unit is [only a canary](super::evidence::is_only_a_canary).
+    pub(super) is_in_canary: bool,
+}
+
+/// Whether the client has had a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Novelty {
+    New,
+    Known,
+    /// The cluster is not published, and a reconnected client keeps it until it requests clusters.
+    Removed,
 }
 
 impl NewCluster {
-    /// A cluster that is not published, and that a reconnected client keeps until it requests clusters.
-    pub(super) fn awaiting_removal() -> Self {
+    fn new(status: Status, ready_when: ReadyWhen, novelty: Novelty) -> Self {
         Self {
-            status: Status::Unsent,
-            ready_when: ReadyWhen::Acked,
+            status,
+            ready_when,
+            novelty,
             is_of_earlier_change: false,
+            is_empty_target: false,
+            is_in_canary: false,
         }
     }
 
+    pub(super) fn awaiting_removal() -> Self {
+        Self::new(Status::Unsent, ReadyWhen::Acked, Novelty::Removed)
+    }
+
+    /// Whether the unit need not wait for the cluster.
     pub(super) fn is_active(&self) -> bool {
-        self.status == Status::Acked
+        self.status == Status::Acked && !self.is_empty_target
     }
 
     fn is_in_flight(&self) -> bool {
@@ -288,7 +312,7 @@ impl NewCluster {
     /// Whether requests can fail if a reference follows the cluster at once.
     pub(super) fn is_risky(&self) -> bool {
         match self.status {
-            Status::Acked => false,
+            Status::Acked => self.is_empty_target,
             Status::Nacked => true,
             Status::Unsent | Status::InFlight => self.ready_when != ReadyWhen::Sent,
         }
@@ -296,7 +320,7 @@ impl NewCluster {
 }
 
 /// The names of the cluster's load assignments on this stream. The stream does not show the ACK of those on another one.
-fn assignments_on_this_stream<'a>(
+pub(super) fn assignments_on_this_stream<'a>(
     cx: &Context<'a>,
     cluster: &'a Resource,
 ) -> impl Iterator<Item = &'a Name> {

@@ -35,7 +35,7 @@ pub(super) const IN_ANY: &[&Message] = &[
     &REVERSE_TUNNEL,
 ];
 
-pub(super) static FILTER_CHAIN: Message = Message {
+pub(crate) static FILTER_CHAIN: Message = Message {
     name: "envoy.config.listener.v3.FilterChain",
     fields: &[
         many("filters", 3, &FILTER),

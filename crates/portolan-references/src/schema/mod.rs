@@ -191,8 +191,9 @@ pub(super) const CONFIG_SOURCE: &[(At, Supplier)] = &[
 ];
 
 pub(super) use cluster::ENDPOINT_LIST;
+pub(super) use listener::FILTER_CHAIN as CHAIN;
 pub(super) use matching::MATCHER;
-pub(super) use route::REQUEST_MIRROR_POLICY;
+pub(super) use route::{CLUSTER_WEIGHT, REQUEST_MIRROR_POLICY, VIRTUAL_HOST as HOST};
 pub(super) use services::NAMED_SERVER;
 pub(super) use tls::ON_DEMAND_SELECTOR;
 
@@ -230,7 +231,6 @@ pub(super) const INLINE_HOSTS: At = At("virtual_hosts", 2);
 pub(super) const HOST_NAME: At = At("name", 1);
 pub(super) const DOMAINS: At = At("domains", 2);
 pub(super) const ROUTES: At = At("routes", 3);
-pub(super) const ROUTE_MATCH: At = At("match", 1);
 pub(super) const ROUTE_ACTION_FIELD: At = At("route", 2);
 
 /// The fields of a `RouteAction` that name its clusters, and those that choose one at run time.
@@ -241,6 +241,8 @@ pub(super) const CHOSEN_CLUSTERS: [At; 3] = [
     At("inline_cluster_specifier_plugin", 39),
 ];
 pub(super) const CLUSTER_WEIGHTS: At = At("clusters", 1);
+pub(super) const WEIGHTED_NAME: At = At("name", 1);
+pub(super) const WEIGHT: At = At("weight", 2);
 pub(super) const WEIGHT_HEADER: At = At("cluster_header", 12);
 
 /// Whether this field of a message makes a route choose its cluster at run time.
@@ -248,7 +250,7 @@ pub(super) fn chooses_cluster(message: &'static Message, number: u32) -> bool {
     if std::ptr::eq(message, &route::ROUTE_ACTION) {
         return CHOSEN_CLUSTERS.iter().any(|field| field.1 == number);
     }
-    std::ptr::eq(message, &route::CLUSTER_WEIGHT) && number == WEIGHT_HEADER.1
+    std::ptr::eq(message, &CLUSTER_WEIGHT) && number == WEIGHT_HEADER.1
 }
 
 /// `RouteConfiguration.validate_clusters`. With it, and by default in a listener, Envoy rejects routes to missing clusters.

@@ -41,7 +41,7 @@ pub(super) static SCOPED_ROUTE_CONFIGURATION: Message = Message {
     discovers: None,
 };
 
-pub(super) static VIRTUAL_HOST: Message = Message {
+pub(crate) static VIRTUAL_HOST: Message = Message {
     name: "envoy.config.route.v3.VirtualHost",
     fields: &[
         many("routes", 3, &ROUTE),
@@ -99,7 +99,7 @@ pub(super) static WEIGHTED_CLUSTER: Message = Message {
 };
 
 /// Includes clusters with weight 0, because the weight can change at run time, and clients check them as well.
-pub(super) static CLUSTER_WEIGHT: Message = Message {
+pub(crate) static CLUSTER_WEIGHT: Message = Message {
     name: "envoy.config.route.v3.WeightedCluster.ClusterWeight",
     fields: &[
         needs_cluster("name", 1),

@@ -189,11 +189,14 @@ fn the_fields_that_pieces_read_match_the_schema() {
         ("listener.v3.FilterChainMatch", &matchers),
         ("route.v3.RouteConfiguration", &[INLINE_HOSTS]),
         ("route.v3.VirtualHost", &[HOST_NAME, DOMAINS, ROUTES]),
-        ("route.v3.Route", &[ROUTE_MATCH, ROUTE_ACTION_FIELD]),
+        ("route.v3.Route", &[ROUTE_ACTION_FIELD]),
         ("route.v3.RouteAction", &NAMED_CLUSTERS),
         ("route.v3.RouteAction", &CHOSEN_CLUSTERS),
         ("route.v3.WeightedCluster", &[CLUSTER_WEIGHTS]),
-        ("route.v3.WeightedCluster.ClusterWeight", &[WEIGHT_HEADER]),
+        (
+            "route.v3.WeightedCluster.ClusterWeight",
+            &[WEIGHTED_NAME, WEIGHT, WEIGHT_HEADER],
+        ),
     ];
     for (message, fields) in messages {
         for At(name, number) in fields {

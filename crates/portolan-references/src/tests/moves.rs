@@ -5,17 +5,31 @@ use std::time::Duration;
 use portolan_core::Resource;
 
 use super::*;
-use crate::former_clusters;
+use crate::Moves;
 
-/// The clusters whose requests go to the cluster `new` after the change.
-fn former(type_url: &TypeUrl, before: &str, after: &str) -> Vec<String> {
+/// The shifts as `losing > gaining`, and then `other` if anything else differs.
+fn moves(type_url: &TypeUrl, before: &str, after: &str) -> Vec<String> {
     let [before, after] = [before, after].map(|text| {
         Resource::builder(type_url, "r", body(type_url, text))
             .build()
             .unwrap()
     });
-    let names = former_clusters(&before, &after, &"new".into(), &EnvoyReferences);
-    names.iter().map(ToString::to_string).collect()
+    let moves = Moves::between(&before, &after, &EnvoyReferences);
+    let text = |names: &[portolan_core::Name]| {
+        Vec::from_iter(names.iter().map(ToString::to_string)).join(" ")
+    };
+    let mut found = Vec::new();
+    for shift in &moves.shifts {
+        found.push(format!(
+            "{} > {}",
+            text(&shift.losing),
+            text(&shift.gaining)
+        ));
+    }
+    if moves.has_other_change {
+        found.push("other".to_owned());
+    }
+    found
 }
 
 fn route(prefix: &str, action: &str) -> String {
@@ -26,43 +40,150 @@ fn host(name: &str, routes: &[&str]) -> String {
     format!(r#"virtual_hosts {{ name: "{name}" {} }}"#, routes.join(" "))
 }
 
+fn split(old: u32, new: u32) -> String {
+    format!(
+        r#"weighted_clusters {{ clusters {{ name: "old" weight {{ value: {old} }} }} clusters {{ name: "new" weight {{ value: {new} }} }} }}"#
+    )
+}
+
+fn tcp_chain(selector: &str, action: &str) -> String {
+    format!(
+        "filter_chains {{ {selector} filters {{ typed_config {{ [@network.tcp_proxy.v3.TcpProxy] {{ {action} }} }} }} }}"
+    )
+}
+
 const OLD: &str = r#"cluster: "old""#;
 const NEW: &str = r#"cluster: "new""#;
-const SPLIT: &str = r#"weighted_clusters { clusters { name: "old" } clusters { name: "new" } }"#;
+const NOTHING: [&str; 0] = [];
+
+#[test]
+fn only_a_rising_share_is_a_shift() {
+    let compare = |old: &str, new: &str| moves(&VIRTUAL_HOST, &route("/", old), &route("/", new));
+    assert_eq!(compare(OLD, NEW), ["old > new"]);
+    assert_eq!(compare(OLD, &split(95, 5)), ["old > new"]);
+    assert_eq!(compare(&split(100, 0), &split(100, 1)), ["old > new"]);
+    assert_eq!(compare(&split(50, 50), &split(60, 40)), ["new > old"]);
+    assert_eq!(compare(OLD, &split(100, 0)), NOTHING);
+    assert_eq!(compare(&split(95, 5), &split(19, 1)), NOTHING);
+}
 
 #[test]
 fn a_route_with_the_same_match_is_a_move_wherever_it_stands() {
     let other = route("/other", r#"cluster: "other""#);
     let before = host("h", &[&route("/", OLD)]);
-    for action in [NEW, SPLIT] {
-        let after = host("first", &[&other]) + &host("h", &[&other, &route("/", action)]);
-        assert_eq!(former(&ROUTE, &before, &after), ["old"]);
-        assert_eq!(
-            former(&VIRTUAL_HOST, &route("/", OLD), &route("/", action)),
-            ["old"]
-        );
-    }
+    let after = host("first", &[&other]) + &host("h", &[&other, &route("/", NEW)]);
+    assert_eq!(moves(&ROUTE, &before, &after), ["old > new", "other"]);
 }
 
 #[test]
 fn a_new_route_or_virtual_host_is_no_move() {
     let before = host("h", &[&route("/", OLD)]);
     let new_route = host("h", &[&route("/beta", NEW), &route("/", OLD)]);
+    let new_match = host("h", &[&route("/beta", NEW)]);
     let new_host = host("beta", &[&route("/", NEW)]) + &before;
-    for after in [new_route, new_host] {
-        assert!(former(&ROUTE, &before, &after).is_empty(), "{after}");
+    for after in [new_route, new_match, new_host] {
+        assert_eq!(moves(&ROUTE, &before, &after), ["other"], "{after}");
     }
 }
 
 #[test]
-fn a_tcp_proxy_moves_unless_a_chain_was_added() {
-    let chain = |action: &str| {
+fn a_timeout_a_block_or_the_order_of_routes_is_another_change() {
+    let admin = route("/admin", OLD);
+    let before = host("h", &[&admin, &route("/", OLD)]);
+    let canary = route("/", &split(95, 5));
+    let timeout = route("/", &(split(95, 5) + " timeout { seconds: 1 }"));
+    let block = r#"routes { match { prefix: "/admin" } direct_response { status: 403 } }"#;
+    let changes: [&[&str]; 4] = [
+        &[&admin, &timeout],
+        &[block, &canary],
+        &[&canary, &admin],
+        &[&canary],
+    ];
+    for routes in changes {
+        let after = host("h", routes);
+        assert_eq!(
+            moves(&ROUTE, &before, &after),
+            ["old > new", "other"],
+            "{after}"
+        );
+    }
+}
+
+#[test]
+fn the_order_of_virtual_hosts_is_no_change() {
+    let other = host("other", &[&route("/", OLD)]);
+    let before = host("h", &[&route("/", OLD)]) + &other;
+    let after = other + &host("h", &[&route("/", NEW)]);
+    assert_eq!(moves(&ROUTE, &before, &after), ["old > new"]);
+}
+
+#[test]
+fn a_shift_between_subsets_of_one_cluster_is_a_shift() {
+    let subsets = |first: u32, second: u32| {
+        let entry = |subset: &str, weight: u32| {
+            format!(
+                r#"clusters {{ name: "old" weight {{ value: {weight} }} metadata_match {{ filter_metadata {{ key: "{subset}" }} }} }}"#
+            )
+        };
+        let entries = entry("v1", first) + &entry("v2", second);
+        route("/", &format!("weighted_clusters {{ {entries} }}"))
+    };
+    assert_eq!(
+        moves(&VIRTUAL_HOST, &subsets(9, 1), &subsets(5, 5)),
+        ["old > old"]
+    );
+}
+
+#[test]
+fn filter_chains_are_compared_by_their_match_or_else_by_their_name() {
+    let weighted = r#"weighted_clusters { clusters { name: "old" weight: 9 } clusters { name: "new" weight: 1 } }"#;
+    let matches =
+        ["a", "b"].map(|name| format!(r#"filter_chain_match {{ server_names: "{name}" }}"#));
+    let names = ["a", "b"].map(|name| format!(r#"name: "{name}""#));
+    for [first, second] in [matches, names] {
+        let before = tcp_chain(&first, OLD);
+        let canary = tcp_chain(&first, weighted);
+        let tenant = tcp_chain(&second, NEW);
+        assert_eq!(moves(&LISTENER, &before, &canary), ["old > new"]);
+        assert_eq!(moves(&LISTENER, &before, &tenant), ["other"]);
+        assert_eq!(
+            moves(&LISTENER, &before, &(tenant + &canary)),
+            ["old > new", "other"]
+        );
+    }
+}
+
+#[test]
+fn the_routes_inside_a_listener_are_compared_by_their_match() {
+    let listener = |routes: &[&str]| {
+        let host = host("h", routes);
         format!(
-            "filter_chains {{ filters {{ typed_config {{ [@network.tcp_proxy.v3.TcpProxy] {{ {action} }} }} }} }}"
+            "filter_chains {{ filters {{ typed_config {{ [@network.http_connection_manager.v3.HttpConnectionManager] {{ route_config {{ {host} }} }} }} }} }}"
         )
     };
-    assert_eq!(former(&LISTENER, &chain(OLD), &chain(SPLIT)), ["old"]);
-    assert!(former(&LISTENER, &chain(OLD), &(chain(NEW) + &chain(OLD))).is_empty());
+    let before = listener(&[&route("/", OLD)]);
+    let canary = listener(&[&route("/", &split(95, 5))]);
+    let replaced = listener(&[&route("/beta", NEW)]);
+    assert_eq!(moves(&LISTENER, &before, &canary), ["old > new"]);
+    assert_eq!(moves(&LISTENER, &before, &replaced), ["other"]);
+}
+
+#[test]
+fn a_cluster_gets_no_requests_only_if_it_has_the_weight_zero_in_each_route() {
+    let gets_requests = |routes: &[&str]| {
+        let facts = facts(&ROUTE, &host("h", routes));
+        let mut references = facts.references().iter();
+        let new = references.find(|reference| reference.name().as_str() == "new");
+        let new = new.expect("it stays a reference");
+        assert!(new.is_needed());
+        new.gets_requests()
+    };
+    let idle = route("/", &split(100, 0));
+    let used = route("/beta", NEW);
+    assert!(!gets_requests(&[&idle]));
+    assert!(gets_requests(&[&idle, &used]));
+    assert!(gets_requests(&[&used, &idle]));
+    assert!(gets_requests(&[&route("/", &split(99, 1))]));
 }
 
 #[test]

@@ -19,6 +19,7 @@ use super::cluster_stream::ClusterRequest;
 use super::context::{Context, clusters_of, is_cluster, may_refer};
 use super::delayed_updates::DelayedUpdates;
 use super::empty_clusters;
+use super::known_clusters::KnownClusters;
 use super::overrides::Override;
 use super::plan::Plan;
 use super::removals::Removals;
@@ -34,6 +35,7 @@ pub(crate) struct Planner {
     config: Option<Arc<SessionConfig>>,
     permitted: Permitted,
     baseline: Baseline,
+    known_clusters: KnownClusters,
     updates: DelayedUpdates,
     removals: Removals,
     overriding: Override,
@@ -112,6 +114,9 @@ impl Planner {
             last_permitted = self.permitted.snapshot().cloned();
         }
 
+        let expects_clusters = self.resume.expects_clusters(cx);
+        self.known_clusters
+            .begin_plan(cx, self.permitted.snapshot(), expects_clusters);
         let mut plan = Plan::new(target);
         if self.overriding.is_active() {
             self.plan_override(cx, &mut plan);
@@ -174,6 +179,7 @@ impl Planner {
     ) -> bool {
         self.updates.end_turn(client);
         if self.config.is_some() && !is_paced {
+            self.known_clusters.end_turn(client);
             self.baseline.review(client);
         }
         let is_in_transition =

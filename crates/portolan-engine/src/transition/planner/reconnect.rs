@@ -23,6 +23,7 @@ impl Planner {
         };
         if is_cluster(client.resource_type()) {
             self.cluster_request.note_requested();
+            self.known_clusters.note_report(None);
             if claim != Claim::Nothing && !client.is_wildcard() {
                 self.routes_first = RoutesFirst::Reconnected;
             }
@@ -92,6 +93,10 @@ impl Planner {
 
     /// Continues from the resources that a reconnecting client has. Returns what the server may still delay.
     pub(super) fn read_claims(&mut self, cx: &Context<'_>, view: &dyn View) -> Delayable {
+        if cx.clusters().is_none() {
+            let memory = self.previous_stream.answered_clusters();
+            self.known_clusters.restore(cx, view, memory);
+        }
         let mut delayable = Delayable::All;
         for resumed in self.resume.read_claims(cx, view) {
             let client = resumed.client;
@@ -99,6 +104,7 @@ impl Planner {
                 let Some(clusters) = &resumed.set else {
                     return Delayable::Nothing;
                 };
+                self.known_clusters.note_report(Some(clusters.clone()));
                 self.updates.resume_clusters(cx, client, clusters);
             } else if cx.is_referrer(client.resource_type()) {
                 delayable = delayable.max(self.resume_referrers(cx, &resumed));
@@ -189,6 +195,7 @@ impl Planner {
         };
         if let Some(clusters) = clusters_of(client) {
             clocks.may_be_warming = clusters.oldest_in_flight().is_some();
+            clocks.answered_clusters = self.known_clusters.memory(clusters);
         }
         let listeners = config.type_with(Draining::KeepsVersion);
         let names_listeners = client.iter().any(|state| {

@@ -10,7 +10,6 @@ use crate::RemovalDelayEnd;
 use crate::StepAsideReason::{self, Overridden, Oversized, Reconnect};
 use crate::transition::backends::{Affected, ReplacedBackends};
 use crate::transition::changes::{ChangedTypes, TypeChange, snapshot_before};
-use crate::transition::client_state::Status;
 use crate::transition::context::Context;
 use crate::transition::delayed_updates::Candidates;
 use crate::transition::new_clusters::NewClusters;
@@ -187,10 +186,14 @@ impl Planner {
     ) {
         let is_resuming = self.resume.is_running(cx.now);
         let referrers = &changes.referrers;
-        match self
-            .updates
-            .find_new_clusters(cx, changes, is_resuming, &self.previous_stream)
-        {
+        match self.updates.find_new_clusters(
+            cx,
+            changes,
+            &self.known_clusters,
+            is_resuming,
+            &self.previous_stream,
+        ) {
+            Some(_) if self.is_starting(cx) => self.updates.commit_for_new_client(cx, plan),
             Some(new_clusters) => {
                 let candidates = self.find_candidates(cx, changes, new_clusters, waiting);
                 self.updates.plan(
@@ -214,6 +217,18 @@ impl Planner {
         if sends_change && self.resume.knowledge(cx, referrers) == Knowledge::Arriving {
             self.updates.note_stepped_aside();
         }
+    }
+
+    /// Whether the client has reported no listener or route, and was sent none. A wait would give it an outdated configuration, and
+    /// protect no request.
+    fn is_starting(&self, cx: &Context<'_>) -> bool {
+        if self.resume.is_running(cx.now) || self.resume.has_claims() {
+            return false;
+        }
+        let mut sent = cx
+            .referrers()
+            .filter_map(|client| client.delivered().base());
+        sent.all(ResourceSet::is_empty)
     }
 
     /// Divides the changes into units, and marks those that must not wait or may only wait briefly.
@@ -267,12 +282,15 @@ impl Planner {
         let replaced = ReplacedBackends::find(cx, clusters, old_clusters, endpoints.as_ref());
         replaced.mark(cx, &pieces, &old, affected, &mut candidates.units);
 
-        for (name, cluster) in candidates.new_clusters.inactive_mut() {
-            cluster.is_of_earlier_change = if has_all_types {
-                had_other_user(&pieces, clusters, name)
-            } else {
-                self.may_have_from_elsewhere(cx, clusters, name)
-            };
+        let new_clusters = &mut candidates.new_clusters;
+        new_clusters.mark_canaries(
+            cx,
+            changes,
+            self.updates.acked_sets(),
+            &mut candidates.units,
+        );
+        for (name, cluster) in new_clusters.inactive_mut() {
+            cluster.is_of_earlier_change = has_all_types && had_other_user(&pieces, clusters, name);
         }
         candidates
     }
@@ -292,26 +310,12 @@ impl Planner {
         self.updates.acked_sets().fill_in(snapshot_before(cx, all))
     }
 
-    /// Whether a client that has not requested clusters probably has this one from another stream or from its bootstrap.
-    fn may_have_from_elsewhere(
-        &self,
-        cx: &Context<'_>,
-        clusters: &TypeChange<'_>,
-        name: &Name,
-    ) -> bool {
-        let Some(cluster) = clusters.to.get(name) else {
-            return false;
-        };
-        // A cluster that lacks its endpoints is warming, wherever it comes from.
-        self.cluster_request.is_older_than_change(cx, cluster)
-            && self.updates.warming().endpoints_status(cx, cluster, true) == Status::Acked
-    }
-
     /// Permits the referrers, and then plans the removals that depend on them.
     fn plan_removals(&mut self, cx: &Context<'_>, changes: &ChangedTypes<'_>, plan: &mut Plan) {
         let inputs = RemovalInputs {
             waits: self.updates.waits(),
             resume: &self.resume,
+            known_clusters: &self.known_clusters,
             previous_stream: &self.previous_stream,
             last_permitted: self.permitted.snapshot(),
         };

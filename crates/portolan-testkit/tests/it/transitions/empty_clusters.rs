@@ -1,4 +1,6 @@
 //! A move from a working backend to a cluster whose assignment is empty waits for the endpoints.
+//!
+//! Fixtures have no routes to compare, so they get only the short wait. `judge/canaries.rs` has the long one.
 
 use portolan_engine::StepAsideReason;
 use portolan_testkit::fixture::{self, Fixture};
@@ -15,11 +17,11 @@ fn with_canary() -> Vec<Fixture> {
 }
 
 #[test]
-fn a_canary_gets_requests_when_it_has_endpoints() {
+fn a_move_ends_its_wait_when_the_cluster_has_endpoints() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         publish(&source, with_canary());
-        pair.advance(secs(10));
+        pair.advance(secs(1));
         assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
         source.put([fixture::endpoints("canary", "2")]);
         pair.drive();
@@ -33,11 +35,11 @@ fn a_canary_gets_requests_when_it_has_endpoints() {
 }
 
 #[test]
-fn a_move_to_a_cluster_that_stays_empty_ends_at_the_time_limit() {
+fn a_move_to_a_cluster_that_stays_empty_ends_after_the_short_wait() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         publish(&source, with_canary());
-        pair.advance(times().max_update_delay());
+        pair.advance(secs(2));
         assert_eq!(
             pair.client.envoy.routes()["r"],
             "to=a to=canary",
@@ -67,14 +69,14 @@ fn a_move_between_empty_clusters_does_not_wait() {
 }
 
 #[test]
-fn a_canary_waits_after_a_restart_if_the_server_knows_the_old_routes() {
+fn a_move_waits_after_a_restart_if_the_server_knows_the_old_routes() {
     for kind in EnvoyMux::ALL {
         let (_, mut pair) = serving(kind, routed_to("a"));
         let restarted = TestSource::new();
         publish(&restarted, routed_to("a"));
         publish(&restarted, with_canary());
         pair.connect_to(&restarted);
-        pair.advance(secs(10));
+        pair.advance(secs(1));
         assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
     }
 }

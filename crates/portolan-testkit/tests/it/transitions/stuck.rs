@@ -1,6 +1,6 @@
 //! A cluster that never warms. Envoy ACKs no clusters during that time.
 
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, TestSource};
 
@@ -119,6 +119,40 @@ fn removals_in_a_row_do_not_delay_a_new_cluster_while_a_cluster_never_warms() {
         pair.drive();
         assert_eq!(route(&pair), "to=b", "{kind:?}\n{}", pair.transcript());
         expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn a_cluster_that_never_became_active_is_not_kept_for_a_draining_listener() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = stuck(kind);
+        source.put([fixture::tcp_listener("l").routes_to("stuck")]);
+        pair.advance(times().max_update_delay());
+        assert_eq!(pair.client.envoy.listeners()["l"], "to=stuck", "{kind:?}");
+        publish(&source, routed_to("a"));
+        pair.drive();
+        assert_eq!(pair.client.envoy.warming_clusters(), [], "{kind:?}");
+    }
+}
+
+/// Envoy keeps the endpoints of a removed assignment, and withholds the ACK that would show the cluster as active.
+#[test]
+fn a_cluster_that_may_have_been_active_is_kept_for_a_draining_listener() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = stuck(kind);
+        source.put([
+            fixture::cluster("b"),
+            fixture::endpoints("b", "1"),
+            fixture::tcp_listener("l").routes_to("b"),
+        ]);
+        pair.advance(secs(1));
+        source.remove(&ENDPOINT, ["b"]);
+        pair.advance(times().max_update_delay() + secs(1));
+        let mut back = routed_to("a");
+        back.push(fixture::cluster("stuck"));
+        publish(&source, back);
+        pair.advance(DRAIN - secs(1));
+        assert_eq!(clusters(&pair), ["a", "b"], "{kind:?}");
     }
 }
 
