@@ -3,7 +3,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{
-    Draining, Facts, Name, Referrer, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl,
+    Draining, Facts, Name, Reference, Referrer, Resource, ResourceSet, ResourceType, Snapshot,
+    TypeUrl,
 };
 
 use super::client_state::ClientState;
@@ -111,6 +112,19 @@ impl<'a> Context<'a> {
 
     pub(super) fn facts<'r>(&self, resource: &'r Resource) -> &'r Facts {
         resource.facts(self.config.references())
+    }
+
+    /// The names of a cluster's load assignments on this stream. The stream does not show the ACK of those on another one.
+    pub(super) fn assignments_on_this_stream<'r>(
+        &self,
+        cluster: &'r Resource,
+    ) -> impl Iterator<Item = &'r Name> + use<'r, 'a> {
+        let endpoint_type = self.endpoint_type;
+        let references = self.facts(cluster).references().iter();
+        let here = references.filter(move |reference| {
+            reference.target() == endpoint_type && !reference.is_on_own_stream()
+        });
+        here.map(Reference::name)
     }
 
     pub(super) fn addresses(&self, resource: &Resource) -> Option<Vec<String>> {

@@ -19,13 +19,17 @@ use super::changes::TypeChange;
 use super::client_state::Status;
 use super::context::Context;
 use super::empty_clusters::{is_working, lacks_endpoints};
-use super::warming::{NewCluster, Novelty};
+use super::known_clusters::Novelty;
+use super::warming::NewCluster;
 
 /// Why a unit may wait for a cluster for longer than the short wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Evidence {
     /// The cluster is [new to the client](super::known_clusters), and is not active yet.
     OnItsWay,
+    /// The same as a guess. A resumed Envoy that has not requested clusters is warming one, and the change was pending at its
+    /// reconnect. The server does not know the previous stream.
+    PendingAtReconnect,
     /// The cluster is empty, and the unit [only shifts requests](is_only_a_canary) to such clusters.
     Canary,
     /// The client NACKed the cluster, so the new version of the unit cannot work.
@@ -35,10 +39,12 @@ pub(super) enum Evidence {
 }
 
 impl Evidence {
-    /// The evidence for the wait of one unit for a cluster. `before` is the result of the last plan on this stream.
+    /// The evidence for the wait of one unit for a cluster. `before` is the result of the last plan, which can belong to the
+    /// previous stream.
     ///
     /// With `is_ack_hidden`, the cluster of another change keeps the client from ACKing this one, which may be active already.
     pub(super) fn find(
+        cx: &Context<'_>,
         cluster: &NewCluster,
         before: Option<Self>,
         is_ack_hidden: bool,
@@ -49,10 +55,18 @@ impl Evidence {
         if cluster.novelty == Novelty::Removed {
             return Some(Self::PendingRemoval);
         }
-        // A client can ACK a cluster before it has the assignment: Envoy after its fetch timeout, and other clients at once.
-        let was_new = cluster.novelty == Novelty::New || before == Some(Self::OnItsWay);
-        if was_new && cluster.status != Status::Acked && !is_ack_hidden {
-            return Some(Self::OnItsWay);
+        if cluster.status != Status::Acked && !is_ack_hidden {
+            // A running wait keeps its evidence until the client has the assignment too. Envoy ACKs and reports a cluster without
+            // one after its fetch timeout, and other clients do at once.
+            if cluster.novelty == Novelty::New || before == Some(Self::OnItsWay) {
+                return Some(Self::OnItsWay);
+            }
+            // The request for clusters shows which ones the client has, and so ends the guess.
+            let is_guessed =
+                cluster.novelty == Novelty::Unknown || before == Some(Self::PendingAtReconnect);
+            if is_guessed && cx.clusters().is_none() {
+                return Some(Self::PendingAtReconnect);
+            }
         }
         if cluster.is_empty_target && cluster.is_in_canary {
             return Some(Self::Canary);

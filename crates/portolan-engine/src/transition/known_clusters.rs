@@ -1,4 +1,4 @@
-//! Decides whether a cluster is new to the client. Only a new cluster can be [on its way](super::evidence).
+//! Decides whether a cluster is new to the client. Only a new cluster can be on its way (`evidence`).
 //!
 //! Envoy answers clusters only while none is warming, so it has had each cluster active that it answered or reported:
 //!
@@ -19,10 +19,20 @@ use super::client_state::{ClientState, Status};
 use super::context::{Context, clusters_of};
 use super::resumed_resources::clusters_of_version;
 use super::times::RESUME_TIME;
-use super::warming::assignments_on_this_stream;
 
 /// The most clusters without an ACK that the next stream learns about. With more, it treats the previous stream as unknown.
 const MAX_UNCERTAIN: usize = 64;
+
+/// Whether the client has had a cluster active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Novelty {
+    New,
+    Known,
+    /// The client has just resumed an unknown stream, and has not requested clusters.
+    Unknown,
+    /// The cluster is not published, and a reconnected client keeps it until it requests clusters.
+    Removed,
+}
 
 /// The clusters that the client has had active.
 #[derive(Debug, Default)]
@@ -50,25 +60,32 @@ pub(super) struct AnsweredClusters {
 }
 
 impl KnownClusters {
-    /// Whether the client has neither had this version of a published cluster active, nor reported it.
-    pub(super) fn is_new(&self, cx: &Context<'_>, cluster: &Resource) -> bool {
+    /// Whether the client has had this version of a published cluster active.
+    pub(super) fn novelty(&self, cx: &Context<'_>, cluster: &Resource) -> Novelty {
         if self.has_answered(cluster) {
-            return false;
+            return Novelty::Known;
         }
         if let Some(client) = cx.clusters() {
-            return !client.has_version(cluster)
-                || client.status(cluster.name(), None) != Status::Acked;
+            let is_acked =
+                client.has_version(cluster) && client.status(cluster.name(), None) == Status::Acked;
+            return if is_acked {
+                Novelty::Known
+            } else {
+                Novelty::New
+            };
         }
-        if self.answered.is_some() {
-            return true;
-        }
-        let Some(reconnect) = &self.reconnect else {
-            return true;
+        let (None, Some(reconnect)) = (&self.answered, &self.reconnect) else {
+            // The memory of the previous stream lacks the cluster, and this stream cannot have sent it.
+            return Novelty::New;
         };
-        // One of Envoy's clusters is warming, and the changes of the first second may be the ones that wait for it.
-        let is_pending_change = !cx.has_passed(reconnect.at, RESUME_TIME);
-        let is_published_later = !has_same(&reconnect.published, cluster);
-        is_pending_change || is_published_later || lacks_subscription(cx, cluster)
+        if !has_same(&reconnect.published, cluster) || lacks_subscription(cx, cluster) {
+            Novelty::New
+        } else if cx.has_passed(reconnect.at, RESUME_TIME) {
+            Novelty::Known
+        } else {
+            // The changes of the first second were published while the client was disconnected.
+            Novelty::Unknown
+        }
     }
 
     /// Whether the client has reported or answered this version of a cluster.
@@ -93,7 +110,7 @@ impl KnownClusters {
             let published = cx.published_endpoints();
             !endpoints.has(assignment) && published.is_none_or(|set| set.held(assignment).is_none())
         };
-        if !assignments_on_this_stream(cx, cluster).any(is_missing) {
+        if !cx.assignments_on_this_stream(cluster).any(is_missing) {
             return false;
         }
         // An earlier version in another unanswered response can be active.
@@ -195,6 +212,6 @@ fn lacks_subscription(cx: &Context<'_>, cluster: &Resource) -> bool {
     let Some(endpoints) = cx.endpoints() else {
         return false;
     };
-    let mut assignments = assignments_on_this_stream(cx, cluster);
+    let mut assignments = cx.assignments_on_this_stream(cluster);
     assignments.any(|name| !endpoints.subscription().covers_name(name))
 }

@@ -3,7 +3,7 @@ use core::time::Duration;
 /// How long a resource is delayed for a possible NACK of its cluster, if the client can use the cluster immediately.
 const NACK_WAIT: Duration = Duration::from_millis(500);
 
-/// How long a unit waits without [evidence](super::evidence), or at the cost of another change.
+/// How long a unit waits without evidence, or at the cost of another change.
 pub(super) const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// The time that a reconnecting client has to request its next type. The server removes none of its clusters earlier.

@@ -101,10 +101,6 @@ impl Waits {
     /// Starts the time limits again, when a reconnected client requests clusters.
     pub(super) fn restart(&mut self, now: Duration) {
         for wait in &mut self.units {
-            for clock in wait.clusters.values_mut() {
-                // A cluster that the client reports is no longer on its way.
-                clock.evidence = None;
-            }
             if wait.is_restored {
                 // A client could otherwise extend its limits by each reconnect.
                 continue;
@@ -223,12 +219,7 @@ impl Wait {
                 self.is_restored = true;
             }
             for (name, earlier_clock) in &earlier.clusters {
-                let mut taken = *earlier_clock;
-                if origin == Origin::PreviousStream {
-                    // Each stream finds its own evidence, because the client may have got the cluster in between.
-                    taken.evidence = None;
-                }
-                let clock = self.clusters.entry(name.clone()).or_insert(taken);
+                let clock = self.clusters.entry(name.clone()).or_insert(*earlier_clock);
                 clock.short_since = earliest(clock.short_since, earlier_clock.short_since);
                 if is_changed_again {
                     clock.short_since = earliest(clock.short_since, Some(cx.now));
@@ -315,7 +306,7 @@ impl Wait {
         let mut has_evidence = false;
         for (cluster, clock) in clusters.values().zip(self.clusters.values_mut()) {
             clock.is_ack_hidden = is_ack_blocked && cluster.awaits_ack();
-            clock.evidence = Evidence::find(cluster, clock.evidence, clock.is_ack_hidden);
+            clock.evidence = Evidence::find(cx, cluster, clock.evidence, clock.is_ack_hidden);
             has_evidence |= clock.evidence.is_some();
             // An active cluster has no wait. Its next assignment must not find the short wait used up.
             if clock.evidence.is_some() || cluster.is_active() {

@@ -8,11 +8,11 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::{Name, ReadyWhen, Reference, Resource, ResourceSet};
+use portolan_core::{Name, ReadyWhen, Resource, ResourceSet};
 
 use super::client_state::{ClientState, Status};
 use super::context::{Context, clusters_of};
-use super::known_clusters::KnownClusters;
+use super::known_clusters::{KnownClusters, Novelty};
 use super::times::Limit;
 use crate::Nonce;
 
@@ -149,8 +149,8 @@ impl Warming {
             self.status(cx, cluster, is_resuming)
         };
         let mut novelty = Novelty::Known;
-        if status != Status::Acked && known.is_new(cx, cluster) {
-            novelty = Novelty::New;
+        if status != Status::Acked {
+            novelty = known.novelty(cx, cluster);
         }
         NewCluster::new(status, cx.facts(cluster).ready_when(), novelty)
     }
@@ -181,7 +181,7 @@ impl Warming {
         if own == Status::Nacked && has_endpoints_here && endpoints == Status::Acked {
             // The NACK may concern another cluster of the response. A client requests only the endpoints of clusters that it took,
             // so their ACK clears this cluster, unless a second cluster has the same endpoints.
-            let mut assignments = assignments_on_this_stream(cx, cluster);
+            let mut assignments = cx.assignments_on_this_stream(cluster);
             if assignments.any(|name| has_one_user(cx, name)) {
                 return Status::Acked;
             }
@@ -193,7 +193,7 @@ impl Warming {
     fn endpoints_status(&self, cx: &Context<'_>, cluster: &Resource, is_resuming: bool) -> Status {
         let through = self.sent_by.get(cluster.name()).copied();
         let mut lowest = Status::Acked;
-        for name in assignments_on_this_stream(cx, cluster) {
+        for name in cx.assignments_on_this_stream(cluster) {
             let status = match cx.endpoints() {
                 // NACKed endpoints count as unsent, because only the NACK of the cluster itself removes the time limit.
                 Some(client) => client.status(name, through).max(Status::Unsent),
@@ -258,17 +258,8 @@ pub(super) struct NewCluster {
     pub(super) is_of_earlier_change: bool,
     /// The cluster has no endpoints, and the unit moves requests there from a working backend.
     pub(super) is_empty_target: bool,
-    /// The whole unit is [only a canary](super::evidence::is_only_a_canary).
+    /// The whole unit is only a canary.
     pub(super) is_in_canary: bool,
-}
-
-/// Whether the client has had a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Novelty {
-    New,
-    Known,
-    /// The cluster is not published, and a reconnected client keeps it until it requests clusters.
-    Removed,
 }
 
 impl NewCluster {
@@ -317,19 +308,6 @@ impl NewCluster {
             Status::Unsent | Status::InFlight => self.ready_when != ReadyWhen::Sent,
         }
     }
-}
-
-/// The names of the cluster's load assignments on this stream. The stream does not show the ACK of those on another one.
-pub(super) fn assignments_on_this_stream<'a>(
-    cx: &Context<'a>,
-    cluster: &'a Resource,
-) -> impl Iterator<Item = &'a Name> {
-    let endpoint_type = cx.endpoint_type;
-    let references = cx.facts(cluster).references().iter();
-    let here = references.filter(move |reference| {
-        reference.target() == endpoint_type && !reference.is_on_own_stream()
-    });
-    here.map(Reference::name)
 }
 
 /// Whether only one of the client's clusters refers to a load assignment.

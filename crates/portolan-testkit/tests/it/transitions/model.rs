@@ -129,7 +129,7 @@ enum Op {
     Pass(u64),
     /// Changes all clusters, after the transitions so far have ended.
     Redefine,
-    /// Publishes clusters whose endpoints follow after Envoy has stopped waiting for them.
+    /// Publishes new clusters whose endpoints follow after Envoy has stopped waiting for them.
     Late(Config),
     /// Publishes while the client is disconnected for some milliseconds. Its server may be restarted.
     Reconnect(Config, u64, bool),
@@ -240,7 +240,13 @@ impl Run {
             }
             Op::Late(config) => {
                 self.complete(secs(2));
-                self.publish(config);
+                // A route waits only 2 s for the assignment of a cluster that Envoy has.
+                let active = clusters(&self.pair);
+                let mut config = config.clone();
+                config
+                    .late
+                    .retain(|cluster| !active.contains(&format!("c{cluster}")));
+                self.publish(&config);
                 self.pair.advance(secs(18));
                 self.complete(secs(2));
             }

@@ -76,18 +76,47 @@ fn without_endpoints_of_b() -> Vec<Fixture> {
 }
 
 #[test]
+fn a_client_without_listeners_and_routes_gets_the_newest_listener() {
+    let source = TestSource::new();
+    for variant in 0..2 {
+        publish(&source, inline(&["a"], "a"));
+        let mut pair = without_listeners(&source).into_iter().nth(variant).unwrap();
+        publish(&source, without_endpoints_of_b());
+        pair.drive();
+        pair.client.subscribe(&LISTENER, []);
+        pair.drive();
+        let body = pair.client.resources(&LISTENER)["l"].body().clone();
+        assert_eq!(body, &b"to=b"[..], "{}", pair.transcript());
+    }
+}
+
+/// Publishes the resources with a route configuration that no listener uses.
+fn publish_with_routes(source: &TestSource, mut resources: Vec<Fixture>) {
+    resources.push(fixture::route("other", ["bootstrap"]));
+    publish(source, resources);
+}
+
+/// A client that has this route configuration, and no listeners.
+fn with_only_routes(source: &TestSource, variant: usize) -> Pair<PlainClient> {
+    let mut pair = without_listeners(source).into_iter().nth(variant).unwrap();
+    pair.client.subscribe(&ROUTE, ["other"]);
+    pair.drive();
+    pair
+}
+
+#[test]
 fn a_later_subscription_gets_the_listener_of_a_cluster_whose_removal_is_delayed() {
     let source = TestSource::new();
-    publish(&source, inline(&["a"], "a"));
-    for mut pair in without_listeners(&source) {
-        publish(&source, without_endpoints_of_b());
+    for variant in 0..2 {
+        publish_with_routes(&source, inline(&["a"], "a"));
+        let mut pair = with_only_routes(&source, variant);
+        publish_with_routes(&source, without_endpoints_of_b());
         pair.drive();
         assert!(pair.client.resources(&CLUSTER).contains_key("a"));
         pair.client.subscribe(&LISTENER, []);
         pair.drive();
         let body = pair.client.resources(&LISTENER)["l"].body().clone();
         assert_eq!(body, &b"to=a"[..], "{}", pair.transcript());
-        publish(&source, inline(&["a"], "a"));
     }
 }
 
@@ -95,11 +124,11 @@ fn a_later_subscription_gets_the_listener_of_a_cluster_whose_removal_is_delayed(
 fn a_pending_listener_without_a_subscription_delays_the_removal_of_any_cluster() {
     let source = TestSource::new();
     for variant in 0..2 {
-        publish(&source, inline(&["a"], "a"));
-        let mut pair = without_listeners(&source).into_iter().nth(variant).unwrap();
+        publish_with_routes(&source, inline(&["a"], "a"));
+        let mut pair = with_only_routes(&source, variant);
         publish_pending_listener(&source);
         pair.drive();
-        publish(&source, without_endpoints_of_b());
+        publish_with_routes(&source, without_endpoints_of_b());
         pair.drive();
         assert!(
             pair.client.resources(&CLUSTER).contains_key("a"),

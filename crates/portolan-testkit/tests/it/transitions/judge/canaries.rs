@@ -7,6 +7,7 @@ use portolan_engine::Transitions;
 use portolan_testkit::EnvoyMux;
 
 use super::config::Edit::{self, *};
+use super::config::Front::Routes;
 use super::config::Pick::{New, Old};
 use super::config::Quality::{self, Eds, Late, OnDemand, Static};
 use super::history::How::{self, Connected, NewProxy, Reconnect, Restart};
@@ -172,7 +173,8 @@ fn a_block_that_comes_with_a_restart_does_not_wait_long_for_an_old_cluster() {
         (Connected, &[Route(0, 1, Some(New(Late)))], 30),
         (Restart, &[Route(0, 0, None)], 30),
     ];
-    expect_wait(2, 1, &[], &steps);
+    // The second listener keeps the cluster of the blocked path in the publication.
+    expect_wait(2, 1, &[Listener(1, Routes(1), false)], &steps);
 }
 
 #[test]

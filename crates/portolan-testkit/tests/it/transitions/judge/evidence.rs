@@ -61,10 +61,10 @@ impl Waits {
         if scene.is_paced() {
             return Ok(());
         }
-        // An Envoy that had no listener at the time of the publication has nothing that a wait could protect.
+        // A new Envoy that had no listener at the time of the publication has nothing that a wait could protect.
         let listener_since = scene.safe.has_listener_since;
-        let is_starting =
-            listener_since.is_none_or(|since| since > scene.published.at + self.round_trips);
+        let is_starting = scene.safe.streams == 1
+            && listener_since.is_none_or(|since| since > scene.published.at + self.round_trips);
         for key in lacking.iter().filter(|key| scene.waits(key)) {
             let mut limit = self.round_trips;
             if !is_starting {
@@ -165,10 +165,7 @@ impl Scene<'_> {
 
     /// The lacking changes that belong to the same unit as `key`.
     fn unit_of(&self, key: &Key, lacking: &BTreeSet<Key>) -> BTreeSet<Key> {
-        let Some(listener_since) = self.safe.has_listener_since else {
-            return lacking.clone();
-        };
-        if listener_since < self.safe.stream_start {
+        if self.safe.streams > 1 {
             // A server that does not know the references of Envoy's versions joins all changes.
             return lacking.clone();
         }

@@ -66,7 +66,8 @@ fn a_removal_cannot_be_finished_while_a_reconnected_envoy_warms_a_cluster() {
 #[test]
 fn a_restart_forgets_the_delayed_removal_of_a_cluster_that_envoy_does_not_list() {
     let both = [
-        Route(2, 1, Some(New(Late))),
+        Spare(Late),
+        Route(2, 1, Some(New(Eds))),
         Route(0, 1, Some(New(Invalid))),
     ];
     expect(

@@ -15,13 +15,15 @@ use super::probe::{Bodies, Key};
 pub(super) struct Observed {
     /// The newest version of each subscribed resource that Envoy received.
     pub(super) received: Bodies,
-    /// When Envoy first answered the received version of a cluster. A version that it reported has the time zero.
+    /// When Envoy first answered or reported the received version of a cluster.
     pub(super) answered_clusters: BTreeMap<Name, Duration>,
     /// The clusters whose assignment Envoy ACKed after it received their version.
     pub(super) clusters_with_assignment: BTreeSet<Name>,
     /// Whether a response with clusters has no answer on this stream.
     pub(super) withholds_answer: bool,
     pub(super) stream_start: Duration,
+    /// How many streams the process has opened.
+    pub(super) streams: usize,
     /// Whether the server lacks the memory of a stream, and Envoy has not reported its clusters since.
     pub(super) has_unknown_past: bool,
     /// Since when Envoy has a listener.
@@ -75,6 +77,7 @@ impl Wire {
         self.observed.subscriptions.clear();
         self.observed.withholds_answer = false;
         self.observed.stream_start = now;
+        self.observed.streams += 1;
     }
 
     /// The bodies of the response are words.
@@ -134,7 +137,6 @@ impl Wire {
     }
 
     fn note_reported_clusters(&mut self, request: &Request) {
-        self.observed.has_unknown_past = false;
         let mut reported = self.received_names(&CLUSTER);
         match request {
             Request::Delta(request) => {
@@ -145,8 +147,14 @@ impl Wire {
             _ => reported.clear(),
         }
         for name in reported {
-            self.observed.answered_clusters.insert(name, Duration::ZERO);
+            let answered = self.observed.answered_clusters.entry(name);
+            let answered = answered.or_insert(self.now);
+            if self.observed.has_unknown_past {
+                // No wait of an earlier stream continues.
+                *answered = Duration::ZERO;
+            }
         }
+        self.observed.has_unknown_past = false;
     }
 
     fn note_subscription(&mut self, url: &TypeUrl, request: &Request) {
