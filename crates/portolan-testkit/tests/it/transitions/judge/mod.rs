@@ -174,8 +174,8 @@ proptest! {
     }
 }
 
-/// Continues after a finding, and prints each one with its history. Only a starved Envoy fails the run, because the other kinds
-/// have known causes in long runs.
+/// Continues after a finding, and prints each one with its shortened history. Only a starved Envoy fails the run, because the other
+/// kinds have known causes in long runs.
 #[test]
 #[ignore = "takes minutes"]
 fn no_envoy_starves_in_a_long_run() {
@@ -189,11 +189,47 @@ fn no_envoy_starves_in_a_long_run() {
         let Err(finding) = judge(&history) else {
             continue;
         };
-        let headline = finding.lines().next().expect("a text");
-        let (kind, _) = headline.split_once(':').expect("a kind");
-        println!("{headline}\n    {history:?}");
+        let kind = kind_of(&finding);
+        let short = shortened(history, kind);
+        let details = judge(&short).expect_err("it has the finding");
+        println!("{short:?}\n{details}");
         *kinds.entry(kind.to_owned()).or_default() += 1;
     }
     println!("findings in {cases} histories: {kinds:?}");
     assert_eq!(kinds.get("starved"), None);
+}
+
+fn kind_of(finding: &str) -> &str {
+    finding.split_once(':').expect("a kind").0
+}
+
+/// Leaves out steps, edits and reconnects while the history has a finding of this kind.
+fn shortened(mut history: History, kind: &str) -> History {
+    let has_finding = |history: &History| judge(history).is_err_and(|text| kind_of(&text) == kind);
+    while let Some(shorter) = shorter_histories(&history).into_iter().find(has_finding) {
+        history = shorter;
+    }
+    history
+}
+
+fn shorter_histories(history: &History) -> Vec<History> {
+    let mut all = Vec::new();
+    let mut add = |edit: &dyn Fn(&mut History)| {
+        let mut shorter = history.clone();
+        edit(&mut shorter);
+        all.push(shorter);
+    };
+    for (step, Step(how, edits, _)) in history.steps.iter().enumerate() {
+        add(&|shorter| drop(shorter.steps.remove(step)));
+        for edit in 0..edits.len() {
+            add(&|shorter| _ = shorter.steps[step].1.remove(edit));
+        }
+        if *how != How::Connected {
+            add(&|shorter| shorter.steps[step].0 = How::Connected);
+        }
+    }
+    for edit in 0..history.first.len() {
+        add(&|shorter| _ = shorter.first.remove(edit));
+    }
+    all
 }
