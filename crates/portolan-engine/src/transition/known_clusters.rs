@@ -134,7 +134,12 @@ impl KnownClusters {
                 published: cx.published_clusters().cloned().unwrap_or_default(),
             }));
         }
-        if let Some(endpoints) = TypeChange::of_endpoints(cx, permitted) {
+        let has_unanswered_clusters = cx
+            .clusters()
+            .and_then(ClientState::oldest_in_flight)
+            .is_some();
+        if has_unanswered_clusters && let Some(endpoints) = TypeChange::of_endpoints(cx, permitted)
+        {
             for name in endpoints.diff.removals() {
                 if cx.referrers_of(cx.endpoint_type, name).next().is_some() {
                     self.has_removed_assignment = true;

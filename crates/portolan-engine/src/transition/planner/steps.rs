@@ -228,7 +228,8 @@ impl Planner {
         let mut sent = cx
             .referrers()
             .filter_map(|client| client.delivered().base());
-        sent.all(ResourceSet::is_empty)
+        // A pending entry is a resource that the client has reported in an unknown version.
+        sent.all(|set| set.is_empty() && !set.has_pending())
     }
 
     /// Divides the changes into units, and marks those that must not wait or may only wait briefly.

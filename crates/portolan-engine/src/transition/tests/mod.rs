@@ -112,14 +112,14 @@ fn a_listener_whose_replacement_is_delayed_keeps_routes_that_were_not_requested_
 
 #[test]
 fn the_request_for_another_type_does_not_end_the_delay_of_unrequested_routes() {
-    let mut bed = Bed::new("r1");
-    for names in ["c*", "e1"] {
+    let mut bed = Bed::new("l1 r1");
+    for names in ["c*", "l*"] {
         bed.request(names, "");
         bed.turn();
     }
-    bed.publish("c1>e1 r1>c1");
-    bed.request("l*", "");
-    assert_eq!(bed.turn(), "c1>e1 r1");
+    bed.publish("c1>e1 l1 r1>c1");
+    bed.request("e1", "");
+    assert_eq!(bed.turn(), "c1>e1 l1 r1");
 }
 
 #[test]
