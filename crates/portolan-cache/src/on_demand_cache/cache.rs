@@ -21,7 +21,8 @@ use crate::SnapshotCache;
 /// client only receives a response afterwards. The result can depend on the group, and is not part of a wildcard. After
 /// the last client of the group unsubscribes, the resolution is cancelled or its result is removed.
 ///
-/// To resolve names, implement [`Resolver`](super::Resolver) and call [`Resolutions::run`].
+/// To resolve names, implement [`Resolver`](super::Resolver) and call [`Resolutions::run`]. A name is resolved once, so call
+/// [`OnDemandCacheWriter::resolve_again`] when the source of the resolver changes.
 ///
 /// ```
 /// use portolan_cache::{Clock, OnDemandCache, RequestedName, Resolution, Resolver, SnapshotCache};

@@ -43,6 +43,10 @@ impl Queue {
         }
     }
 
+    pub(super) fn contains(&self, ticket: Ticket) -> bool {
+        self.places.contains_key(&ticket)
+    }
+
     pub(super) fn first(&self) -> Option<Ticket> {
         self.by_place.values().next().copied()
     }

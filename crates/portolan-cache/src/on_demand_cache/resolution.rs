@@ -68,6 +68,9 @@ impl Resolution {
     }
 
     /// The resource is unavailable. For clusters, Envoy waits for its own timeout unless the code is `NOT_FOUND`.
+    ///
+    /// If the resolver has already found the name or its absence, that result remains until a later attempt succeeds. Only the codes
+    /// `NOT_FOUND` and `PERMISSION_DENIED` replace it.
     pub fn failed(failure: ResourceFailure) -> Self {
         Self::of(Found::Failed(failure))
     }

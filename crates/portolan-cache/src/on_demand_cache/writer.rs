@@ -47,6 +47,23 @@ impl<K: GroupKey> OnDemandCacheWriter<K> {
         self.store.revise(requested, resolution)
     }
 
+    /// Resolves all requested names again, also those that did not exist. Call it after the source of the resolver has changed.
+    ///
+    /// The call returns before the resolutions end. Clients keep the previous result until then, and are only sent the resources that
+    /// differ. A [failed](Resolution::failed) resolution keeps the previous result too, and is repeated. Results that are
+    /// [kept](super::Keep::For) without a subscription are released.
+    ///
+    /// Costs O(requested names). These resolutions use at most half of the [concurrent ones](super::OnDemandLimits::with_at_once), so
+    /// that new names do not wait for them. Further calls in the meantime add at most one resolution for each name.
+    pub fn resolve_again(&self) {
+        self.resolve_again_if(|_| true);
+    }
+
+    /// Like [`resolve_again`](Self::resolve_again), for the names that `is_selected` accepts.
+    pub fn resolve_again_if(&self, mut is_selected: impl FnMut(&RequestedName<K>) -> bool) {
+        self.store.resolve_again(&mut is_selected);
+    }
+
     /// Number of open streams of a group.
     #[must_use]
     pub fn streams(&self, group: &K) -> usize {

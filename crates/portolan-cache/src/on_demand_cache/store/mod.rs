@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::{Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
@@ -174,6 +175,29 @@ impl<K: GroupKey> Store<K> {
         self.publish(&requested.group, &changed.unwrap_or_default());
         self.wake();
         is_requested
+    }
+
+    /// Marks the selected names as outdated. `is_selected` is the user's code, so it runs without the lock.
+    pub(super) fn resolve_again(&self, is_selected: &mut dyn FnMut(&RequestedName<K>) -> bool) {
+        // A name that is requested from here on is resolved after the change in any case.
+        let end = Bound::Included(self.state().names.newest_ticket());
+        let mut start = Bound::Unbounded;
+        loop {
+            let state = self.state();
+            let names = state.names.requested((start, end));
+            let mut names: Vec<_> = names.take(LOCKED_NAMES).collect();
+            drop(state);
+            let Some((last, _)) = names.last() else {
+                return;
+            };
+            start = Bound::Excluded(*last);
+            names.retain(|(_, requested)| is_selected(requested));
+            for (ticket, requested) in names {
+                let changed = self.state().names.mark_outdated(ticket);
+                self.publish(&requested.group, &changed);
+            }
+            self.wake();
+        }
     }
 
     pub(super) fn register(&self, waker: Waker) {

@@ -1,3 +1,4 @@
+mod again;
 mod stress;
 
 use std::future::{Future, pending, ready};

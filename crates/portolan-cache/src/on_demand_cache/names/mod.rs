@@ -1,10 +1,13 @@
 //! The requested names and their results, as a state machine without I/O, clocks and locks.
 
+mod again;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use portolan_core::{GroupKey, Name, Resource, ResourceFailure, TypeUrl};
 
+use self::again::Outdated;
 use super::limits::OnDemandLimits;
 use super::queue::Queue;
 use super::resolution::{Found, Keep, RequestedName, Resolution};
@@ -31,6 +34,7 @@ pub(super) struct Names<K: GroupKey> {
     timers: BTreeSet<(Duration, Ticket)>,
     /// Results that are kept without a subscription, oldest first.
     idle: Queue,
+    outdated: Outdated,
     steps: VecDeque<Step<K>>,
     now: Duration,
 }
@@ -82,6 +86,7 @@ impl<K: GroupKey> Names<K> {
             running: 0,
             timers: BTreeSet::new(),
             idle: Queue::default(),
+            outdated: Outdated::default(),
             steps: VecDeque::new(),
             now: Duration::ZERO,
         }
@@ -131,7 +136,8 @@ impl<K: GroupKey> Names<K> {
         if entry.subscribers > 0 {
             return Vec::new();
         }
-        if !(entry.kept && entry.stage == Stage::Known) {
+        let is_kept = entry.kept && entry.stage == Stage::Known;
+        if !is_kept || self.outdated.contains(ticket) {
             return self.forget(ticket);
         }
         self.idle.push(ticket, 0);
@@ -196,11 +202,18 @@ impl<K: GroupKey> Names<K> {
 
     /// Stores the result of a resolution, unless it was cancelled.
     pub(super) fn answer(&mut self, ticket: Ticket, resolution: Resolution) -> Vec<Key> {
-        if self.is_running(ticket) {
-            self.settle(ticket, resolution)
-        } else {
-            Vec::new()
+        if !self.is_running(ticket) {
+            return Vec::new();
         }
+        let is_outdated = self.outdated.contains(ticket);
+        let changed = match self.result_despite(ticket, &resolution) {
+            Some(found) => self.retry_later(ticket, found, resolution.keep),
+            None => self.settle(ticket, resolution),
+        };
+        if is_outdated {
+            self.mark_outdated(ticket);
+        }
+        changed
     }
 
     /// Marks a resolution as failed, unless it was cancelled.
@@ -216,6 +229,7 @@ impl<K: GroupKey> Names<K> {
     pub(super) fn is_empty(&self) -> bool {
         let idle = self.queue.is_empty() && self.timers.is_empty() && self.idle.is_empty();
         idle && self.groups.is_empty()
+            && self.outdated.is_empty()
             && self.tickets.is_empty()
             && self.waiting + self.running == 0
     }
@@ -294,6 +308,7 @@ impl<K: GroupKey> Names<K> {
     pub(super) fn is_ready(&self) -> bool {
         !self.steps.is_empty()
             || !self.unstamped.is_empty()
+            || self.can_queue_outdated()
             || (self.running < self.limits.at_once() && !self.queue.is_empty())
     }
 
@@ -306,6 +321,7 @@ impl<K: GroupKey> Names<K> {
         if let Some(step) = self.steps.pop_front() {
             return Some(step);
         }
+        self.queue_outdated();
         while self.running < self.limits.at_once() {
             let ticket = self.queue.pop()?;
             let Some(entry) = self.entry(ticket).filter(|e| e.stage == Stage::Queued) else {
@@ -348,6 +364,14 @@ impl<K: GroupKey> Names<K> {
         if group.waiting >= free {
             return self.fail_with(ticket, "too many names are being resolved");
         }
+        self.enqueue_without_limit(ticket)
+    }
+
+    fn enqueue_without_limit(&mut self, ticket: Ticket) -> Vec<Key> {
+        self.outdated.remove(ticket);
+        let Some(group) = self.group(ticket) else {
+            return Vec::new();
+        };
         group.waiting += 1;
         let round = group.round;
         let next = self.queue.push(ticket, round);
@@ -374,13 +398,21 @@ impl<K: GroupKey> Names<K> {
     /// Ends a failed resolution. An existing resource remains published. Otherwise, the name is reported as missing,
     /// because only this answer makes all clients continue.
     fn fail_with(&mut self, ticket: Ticket, why: &str) -> Vec<Key> {
-        let retry = Keep::For(self.limits.retry_after());
         let shown = self.entry(ticket).and_then(|entry| entry.shown.clone());
         let found = match shown.filter(Resource::is_resource) {
             Some(resource) => Found::Resource(resource),
             None => Found::Failed(ResourceFailure::not_found(why)),
         };
-        let changed = self.settle(ticket, Resolution { found, keep: retry });
+        self.retry_later(ticket, found, Keep::default())
+    }
+
+    /// Publishes `found` until the next attempt. `keep` is the validity of the failure.
+    fn retry_later(&mut self, ticket: Ticket, found: Found, keep: Keep) -> Vec<Key> {
+        let keep = match keep {
+            Keep::WhileSubscribed => Keep::For(self.limits.retry_after()),
+            Keep::For(_) => keep,
+        };
+        let changed = self.settle(ticket, Resolution { found, keep });
         if let Some(entry) = self.entry(ticket) {
             entry.kept = false;
         }
@@ -435,6 +467,7 @@ impl<K: GroupKey> Names<K> {
             self.queue.remove(ticket);
         }
         self.unstamped.remove(&ticket);
+        self.outdated.remove(ticket);
     }
 
     fn forget(&mut self, ticket: Ticket) -> Vec<Key> {
