@@ -14,9 +14,9 @@ use portolan_server::XdsServer;
 use portolan_steering::Steering;
 use portolan_translator::PublishStatus;
 use tokio::net::TcpListener;
-use tonic::service::Routes;
 
 use crate::blocking::Blocking;
+use crate::client_status::ClientStatusService;
 use crate::commands::Desk;
 use crate::diagnoses::Origins;
 use crate::fleet::{self, Fleet};
@@ -195,11 +195,47 @@ impl Admin {
             .guard(&self.origins.xds, self.all_routes(Router::new()))
     }
 
-    /// The routes behind their tokens, without the rule for operators. `further` routes only read.
-    fn all_routes(&self, further: Router) -> Router {
+    /// The client status discovery service (CSDS) without the other routes, for a tonic server or
+    /// [`Serve::with_service`](portolan_server::transport::Serve::with_service).
+    ///
+    /// It shows the resources of all nodes, with their secrets redacted. The server's `Admission` does not apply, because a
+    /// call has no node. Admit clients with [`with_operators`](Self::with_operators) or [`with_token`](Self::with_token) instead.
+    /// By default, each client without a certificate can call it.
+    ///
+    /// ```
+    /// use portolan_admin::{Admin, Token};
+    /// use portolan_server::XdsServer;
+    /// use portolan_server::transport::{Incoming, Serve};
+    ///
+    /// fn serve(xds: &XdsServer, incoming: Incoming, token: Token) -> Serve {
+    ///     let csds = Admin::new(xds).with_token(token).client_status();
+    ///     xds.serve(incoming).with_service(csds)
+    /// }
+    /// ```
+    #[must_use]
+    pub fn client_status(&self) -> ClientStatusService {
+        let routes = token::guard(self.read_tokens(), client_status::routes(self.fleet()));
+        ClientStatusService::new(self.operators.guard(&self.origins.xds, routes))
+    }
+
+    fn fleet(&self) -> Arc<Fleet> {
         let name = self.replica.clone();
         let replicas = self.replicas.with_token(self.token.clone());
-        let fleet = Arc::new(Fleet::new(self.origins.clone(), name, replicas));
+        Arc::new(Fleet::new(self.origins.clone(), name, replicas))
+    }
+
+    /// The tokens that permit reading. Empty if reading needs none.
+    fn read_tokens(&self) -> Vec<Token> {
+        let Some(token) = &self.token else {
+            return Vec::new();
+        };
+        let for_commands = self.commands.as_ref().and_then(Commands::token);
+        [token].into_iter().chain(for_commands).cloned().collect()
+    }
+
+    /// The routes behind their tokens, without the rule for operators. `further` routes only read.
+    fn all_routes(&self, further: Router) -> Router {
+        let fleet = self.fleet();
         let histories = Histories {
             store: self.origins.groups.clone(),
             steering: self.origins.steering.clone(),
@@ -220,12 +256,7 @@ impl Admin {
             .merge(progress::routes(Arc::clone(&fleet), histories.clone()))
             .merge(histories.routes())
             .merge(self.status_routes(fleet));
-        let for_commands = self.commands.as_ref().and_then(Commands::token);
-        let tokens = self
-            .token
-            .iter()
-            .chain(self.token.as_ref().and(for_commands));
-        token::guard(tokens.cloned().collect(), reading).merge(commands)
+        token::guard(self.read_tokens(), reading).merge(commands)
     }
 
     fn status_routes(&self, fleet: Arc<Fleet>) -> Router {
@@ -238,11 +269,8 @@ impl Admin {
             .route("/config_dump", get(config_dump::get))
             .route_layer(from_fn_with_state(Arc::clone(&fleet), fleet::forward))
             .with_state(self.origins.xds.clone());
-        let client_status = Routes::new(client_status::service(fleet));
-        // Without tonic's fallback, your own server answers unknown paths.
-        let client_status = client_status.into_axum_router().reset_fallback();
         let routes = page::routes().merge(list).merge(nodes);
-        let routes = routes.merge(client_status);
+        let routes = routes.merge(client_status::routes(fleet));
         let routes = routes.merge(crate::steering::routes(self.origins.steering.clone()));
         match &self.origins.groups {
             Some(store) => routes.merge(self.group_routes(store)),

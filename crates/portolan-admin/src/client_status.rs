@@ -1,8 +1,10 @@
 //! The client status discovery service (CSDS): the resources of all nodes, for tools that speak gRPC.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
 use axum::Router;
@@ -25,8 +27,11 @@ use portolan_types::envoy::service::status::v3::{
 };
 use portolan_types::envoy::r#type::matcher::v3::{NodeMatcher, string_matcher::MatchPattern};
 use tokio::time::{Instant, timeout_at};
+use tonic::body::Body;
+use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
+use tower::Service;
 
 use crate::fleet::Fleet;
 use crate::replica::{Replica, Scope};
@@ -36,13 +41,44 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// The encoded size of all resources in a response.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
+/// The client status discovery service (CSDS) as a gRPC service. Returned by [`Admin::client_status`](crate::Admin::client_status).
+#[derive(Clone, Debug)]
+pub struct ClientStatusService(Routes);
+
+impl ClientStatusService {
+    /// `guarded` are the [`routes`] behind their checks of the client.
+    pub(crate) fn new(guarded: Router) -> Self {
+        Self(Routes::from(guarded))
+    }
+}
+
+impl NamedService for ClientStatusService {
+    const NAME: &'static str = SERVICE_NAME;
+}
+
+impl Service<http::Request<Body>> for ClientStatusService {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Service::<http::Request<Body>>::poll_ready(&mut self.0, cx)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        Box::pin(self.0.call(request))
+    }
+}
+
 #[derive(Debug)]
-pub(crate) struct ClientStatus {
+struct ClientStatus {
     fleet: Arc<Fleet>,
 }
 
-pub(crate) fn service(fleet: Arc<Fleet>) -> ClientStatusDiscoveryServiceServer<ClientStatus> {
-    ClientStatusDiscoveryServiceServer::new(ClientStatus { fleet })
+pub(crate) fn routes(fleet: Arc<Fleet>) -> Router {
+    let service = ClientStatusDiscoveryServiceServer::new(ClientStatus { fleet });
+    // Without tonic's fallback, your own server answers unknown paths.
+    Routes::new(service).into_axum_router().reset_fallback()
 }
 
 /// The gRPC reflection service for CSDS. Tools such as grpcurl need its schema to print resources.

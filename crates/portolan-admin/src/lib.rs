@@ -49,6 +49,7 @@ mod verdict;
 pub use axum;
 
 pub use crate::admin::Admin;
+pub use crate::client_status::ClientStatusService;
 pub use crate::commands::{Caller, Commands};
 #[doc(hidden)]
 pub use crate::history::drains_between;

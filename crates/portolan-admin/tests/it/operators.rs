@@ -179,3 +179,43 @@ async fn the_certificate_of_a_proxy_gets_403_on_a_unix_socket() {
         assert_eq!(is_admitted(&channel).await, expected);
     }
 }
+
+#[tokio::test]
+async fn csds_alone_serves_no_other_route_and_keeps_both_checks() {
+    let token = Token::new("0123456789abcdef").unwrap();
+    let plain = admin(|builder| builder);
+    for (admin, has_token, denial) in [
+        (plain.clone().with_operators(is_local), false, None),
+        (
+            plain.clone().with_operators(|_| false),
+            false,
+            Some(Code::PermissionDenied),
+        ),
+        (plain.clone().with_token(token.clone()), true, None),
+        (
+            plain.with_token(token.clone()),
+            false,
+            Some(Code::Unauthenticated),
+        ),
+    ] {
+        let (listener, address) = listen().await;
+        let server = Server::builder().add_service(admin.client_status());
+        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+        let channel = connect(address).await.unwrap();
+
+        let mut request = tonic::Request::new(ClientStatusRequest::default());
+        if has_token {
+            let value = token.authorization().to_str().unwrap().parse().unwrap();
+            request.metadata_mut().insert("authorization", value);
+        }
+        let mut csds = ClientStatusDiscoveryServiceClient::new(channel.clone());
+        let error = csds.fetch_client_status(request).await.err();
+        assert_eq!(error.map(|status| status.code()), denial);
+        for path in PATHS {
+            let request = Request::get(path).body(Body::empty()).unwrap();
+            let response = channel.clone().oneshot(request).await.unwrap();
+            let status = tonic::Status::from_header_map(response.headers()).unwrap();
+            assert_eq!(status.code(), Code::Unimplemented, "{path}");
+        }
+    }
+}
