@@ -33,6 +33,7 @@ pub mod internal;
 mod interner;
 mod log_limit;
 mod lookup;
+mod nack_reader;
 mod name;
 mod node;
 pub mod node_hash;

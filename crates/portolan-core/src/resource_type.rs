@@ -1,7 +1,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::TypeUrl;
+use crate::nack_reader::NackReader;
+use crate::{Name, TypeUrl};
 
 /// The content of SotW responses for a resource type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +102,7 @@ pub struct ResourceType {
     split: ResponseSplit,
     on_invalid: OnInvalid,
     draining: Draining,
+    nack_reader: Option<NackReader>,
 }
 
 impl ResourceType {
@@ -140,6 +142,7 @@ impl ResourceType {
             split: ResponseSplit::RemovalsLast,
             on_invalid: OnInvalid::Stop,
             draining: Draining::None,
+            nack_reader: None,
         }
     }
 
@@ -209,10 +212,39 @@ impl ResourceType {
     }
 
     /// Sets whether clients apply the valid resources of a response that also holds an invalid one. Default:
-    /// [`OnInvalid::Stop`]. It has no effect with [`SotwMode::FullState`].
+    /// [`OnInvalid::Stop`]. With [`SotwMode::FullState`], it matters only to a [reader of NACKs](Self::with_nack_reader).
     #[must_use]
     pub const fn with_on_invalid(mut self, rule: OnInvalid) -> Self {
         self.on_invalid = rule;
+        self
+    }
+
+    /// Sets a function that reads the names of the invalid resources from the message of a NACK. Default: the server knows the
+    /// formats of Envoy and of gRPC's C core.
+    ///
+    /// Only the named resources then count as NACKed. With [`OnInvalid::Skip`], the others count as ACKed. With
+    /// [`OnInvalid::Stop`], the server re-sends them without the named ones.
+    ///
+    /// The function gets the whole message as the client sent it, and must not block. If it panics, returns no name, or returns a
+    /// name that the client was not sent, the server handles the NACK as it does without the function.
+    ///
+    /// ```
+    /// use portolan_core::{OnInvalid, ResourceType};
+    ///
+    /// // The client writes a line of the form `<name>: <error>` for each invalid widget.
+    /// let widget = ResourceType::new("type.googleapis.com/acme.v1.Widget", "WDS")
+    ///     .with_on_invalid(OnInvalid::Skip)
+    ///     .with_nack_reader(|message| {
+    ///         let entries = message.lines().filter_map(|line| line.split_once(": "));
+    ///         entries.map(|(name, _error)| name.to_owned()).collect()
+    ///     });
+    /// ```
+    #[must_use]
+    pub fn with_nack_reader(
+        mut self,
+        read: impl Fn(&str) -> Vec<String> + Send + Sync + 'static,
+    ) -> Self {
+        self.nack_reader = Some(NackReader::new(read));
         self
     }
 
@@ -297,6 +329,16 @@ impl ResourceType {
     #[must_use]
     pub const fn on_invalid(&self) -> OnInvalid {
         self.on_invalid
+    }
+
+    /// The names that the function of [`with_nack_reader`](Self::with_nack_reader) finds in a message. Empty without a function.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_nack(&self, message: &str) -> Vec<Name> {
+        match &self.nack_reader {
+            Some(reader) => reader.read(message),
+            None => Vec::new(),
+        }
     }
 
     /// See [`with_draining`](Self::with_draining).

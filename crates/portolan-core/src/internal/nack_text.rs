@@ -1,4 +1,5 @@
-//! Reads from the message of a NACK which resources the client rejected. This is the only parser of these messages.
+//! Reads from the message of a NACK which resources the client rejected. This is the only parser of these messages, except
+//! for the function of a type of the user's.
 //!
 //! Say a response has the listeners `a`, `b` and `c`, and Envoy answers with:
 //!
@@ -31,6 +32,9 @@ pub struct NackText<'a> {
     /// The text before the first colon of each entry. An error that contains a separator adds a text that is no name.
     names: BTreeSet<&'a str>,
     is_from_envoy: bool,
+    /// Whether the type's own function has found the names, so that each of them is a whole name.
+    is_from_reader: bool,
+    /// Whether the client may have left further resources unapplied.
     is_cut: bool,
 }
 
@@ -58,6 +62,24 @@ impl<'a> NackText<'a> {
             text.add_entries(list, entries);
         }
         text
+    }
+
+    /// The result of [`ResourceType::read_nack`](crate::ResourceType::read_nack). `is_complete` is whether the other resources
+    /// of the response are cleared.
+    #[must_use]
+    pub fn of_reader(names: impl IntoIterator<Item = &'a str>, is_complete: bool) -> Self {
+        Self {
+            names: names.into_iter().collect(),
+            is_from_reader: true,
+            is_cut: !is_complete,
+            ..Self::default()
+        }
+    }
+
+    /// Whether the type's own function has found the names.
+    #[must_use]
+    pub fn is_from_reader(&self) -> bool {
+        self.is_from_reader
     }
 
     fn add_entries(&mut self, list: &'a str, entries: impl Iterator<Item = &'a str>) {
@@ -91,7 +113,7 @@ impl<'a> NackText<'a> {
     #[must_use]
     pub fn lists(&self, name: &str) -> bool {
         // The separators have split such a name, so only a search finds it.
-        if name.contains(": ") || name.contains(", ") {
+        if !self.is_from_reader && (name.contains(": ") || name.contains(", ")) {
             return self.list.contains(&format!("{name}: "));
         }
         self.names.contains(name)

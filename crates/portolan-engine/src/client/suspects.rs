@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::Name;
+use portolan_core::internal::nack_text::NackText;
 
 use super::ResponseNames;
 use crate::{Nonce, Reason};
@@ -33,6 +34,15 @@ struct Suspect {
     alone: bool,
     /// Whether it changed since it was sent.
     changed: bool,
+}
+
+impl Suspect {
+    /// A resource that is known to have caused a NACK.
+    const INVALID: Self = Self {
+        place: Place::Nacked,
+        alone: true,
+        changed: false,
+    };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,8 +89,38 @@ impl Suspects {
         names.filter(|name| self.is_nacked(name))
     }
 
-    /// The client NACKed a response with `all` names. `rest` are those that no later response holds.
-    pub(crate) fn nacked(&mut self, rest: &ResponseNames, all: usize) {
+    /// The client NACKed a response with `all` names. `rest` are those that no later response holds. If the type's own function
+    /// has named the invalid ones, there is no search, and the others are re-sent together.
+    pub(crate) fn isolate(&mut self, rest: &ResponseNames, all: usize, text: &NackText<'_>) {
+        if !text.is_from_reader() {
+            return self.nacked(rest, all);
+        }
+        let mut others = Vec::new();
+        for name in rest.names() {
+            // A queued name is sent again in any case.
+            if self.is_nacked(name) {
+                continue;
+            }
+            if text.lists(name) {
+                self.suspects.insert(name.clone(), Suspect::INVALID);
+            } else {
+                others.push(name.clone());
+            }
+        }
+        others.sort_unstable();
+        // A client may name only its first invalid resource. Without halves, each further one would cost all resources again.
+        let was_resent = others.iter().any(|name| self.has(name));
+        let second_half = if was_resent {
+            others.split_off(others.len() / 2)
+        } else {
+            Vec::new()
+        };
+        self.queue(others, false);
+        self.queue(second_half, false);
+    }
+
+    /// Like [`isolate`](Self::isolate), if any of the names can be the cause.
+    fn nacked(&mut self, rest: &ResponseNames, all: usize) {
         let mut names = rest.names();
         names.sort_unstable();
         // A queued name is sent again in any case.
@@ -89,13 +129,7 @@ impl Suspects {
         match names.len() {
             0 => {}
             1 if all == 1 => {
-                let suspect = Suspect {
-                    place: Place::Nacked,
-                    alone: true,
-                    changed: false,
-                };
-                self.suspects
-                    .extend(names.into_iter().map(|n| (n, suspect)));
+                self.suspects.insert(names[0].clone(), Suspect::INVALID);
             }
             // A later response replaced some of them, perhaps the invalid one.
             len if len < all => self.queue(names, false),

@@ -3,8 +3,8 @@
 
 use alloc::string::String;
 
-use portolan_core::Draining;
 use portolan_core::internal::nack_text::NackText;
+use portolan_core::{Draining, Name, OnInvalid};
 
 use super::escape::escape;
 use crate::client::{Client, NackCause, ResponseId, ResponseNames, SentResponse, TypeState};
@@ -35,13 +35,14 @@ impl Client {
                 None => state.acked(nonce, variant),
                 Some(error) => {
                     let original = String::from_utf8_lossy(error.original());
-                    let text = NackText::read(&original);
+                    let named = state.resource_type.read_nack(&original);
+                    let text = state.nack_text(nonce, &original, &named);
                     state.note_cause(nonce, &text, escape(&error.message, max_message));
                     state.note_answer_for_false_acks(nonce, Some(error));
                     let blame = if is_safe { Some(&text) } else { None };
                     match variant {
-                        Variant::Sotw => state.nacked_sotw(nonce, blame),
-                        Variant::Delta => state.nacked_delta(nonce, blame),
+                        Variant::Sotw => state.nacked_sotw(nonce, &text, blame),
+                        Variant::Delta => state.nacked_delta(nonce, &text, blame),
                     }
                 }
             };
@@ -124,6 +125,33 @@ impl TypeState {
         }
     }
 
+    /// Reads a NACK, in whose message the type's own function has found `named`. Must run while the response is in flight.
+    fn nack_text<'a>(&self, nonce: Nonce, message: &'a str, named: &'a [Name]) -> NackText<'a> {
+        // A client may repeat the errors of earlier responses. Any other name shows that the function has misread the message,
+        // and may have missed an invalid resource, which must not count as ACKed.
+        let is_known = |name: &Name| {
+            self.nacked.is_suspect(name) || self.in_flight.awaited().any(|r| r.contains(name))
+        };
+        let response = self.in_flight.names(nonce);
+        let is_in_response = |name: &Name| response.is_some_and(|names| names.contains(name));
+        if !named.iter().any(is_in_response) || !named.iter().all(is_known) {
+            return NackText::read(message);
+        }
+        // A response with all resources cannot be re-sent without the invalid ones, so such a client lacks the valid ones too.
+        let lacks_others =
+            self.is_full_state() && self.resource_type.on_invalid() == OnInvalid::Stop;
+        NackText::of_reader(named.iter().map(Name::as_str), !lacks_others)
+    }
+
+    /// The resources of a NACKed response that the client may not have applied.
+    fn unapplied(&self, names: ResponseNames, text: &NackText<'_>) -> ResponseNames {
+        let skips_invalid = self.resource_type.on_invalid() == OnInvalid::Skip;
+        if text.is_from_reader() && skips_invalid && !self.is_full_state() {
+            return names.filtered(|name| text.lists(name));
+        }
+        names
+    }
+
     /// Notes which resources have caused a NACK. Must run while the response is in flight.
     fn note_cause(&mut self, nonce: Nonce, text: &NackText<'_>, message: String) {
         let Some(mut names) = self.in_flight.names(nonce).cloned() else {
@@ -179,13 +207,19 @@ impl TypeState {
     }
 
     /// Only safe transitions need `blame`.
-    fn nacked_sotw(&mut self, nonce: Nonce, blame: Option<&NackText<'_>>) -> Option<ResponseId> {
+    fn nacked_sotw(
+        &mut self,
+        nonce: Nonce,
+        text: &NackText<'_>,
+        blame: Option<&NackText<'_>>,
+    ) -> Option<ResponseId> {
         let is_full_state = self.is_full_state();
-        let response = if is_full_state {
+        let mut response = if is_full_state {
             self.in_flight.nack_through(nonce)?
         } else {
             self.in_flight.settle_through(nonce)?
         };
+        response.names = self.unapplied(response.names, text);
         let id = response.id.clone();
         let is_overtaken = self.in_flight.is_overtaken(nonce);
         if response.is_heartbeat() && is_full_state {
@@ -204,7 +238,7 @@ impl TypeState {
         // The NACK of a response changes nothing if a newer one was sent since (C-111). If that holds everything, its answer
         // decides.
         if self.isolates_nacked() {
-            self.isolate(response);
+            self.isolate(response, text);
         } else if !is_overtaken {
             self.nacked.batches.add(response.names);
         } else if is_full_state {
@@ -218,9 +252,17 @@ impl TypeState {
         self.in_flight.ack(nonce)
     }
 
-    fn nacked_delta(&mut self, nonce: Nonce, blame: Option<&NackText<'_>>) -> Option<ResponseId> {
-        let all = self.in_flight.names(nonce).map_or(0, ResponseNames::len);
-        let nacked = self.in_flight.nack(nonce)?;
+    fn nacked_delta(
+        &mut self,
+        nonce: Nonce,
+        text: &NackText<'_>,
+        blame: Option<&NackText<'_>>,
+    ) -> Option<ResponseId> {
+        // The applied resources do not count, or they would look as if a later response had replaced them.
+        let sent = self.in_flight.names(nonce)?.clone();
+        let all = self.unapplied(sent, text).len();
+        let mut nacked = self.in_flight.nack(nonce)?;
+        nacked.names = self.unapplied(nacked.names, text);
         if nacked.is_heartbeat() {
             self.ttls.require_bodies();
         }
@@ -240,7 +282,7 @@ impl TypeState {
             }
         }
         if self.isolates_nacked() {
-            self.nacked.suspects.nacked(&nacked.names, all);
+            self.nacked.suspects.isolate(&nacked.names, all, text);
         } else if may_collide {
             self.nacked.batches.join(&nacked.names);
         } else {
@@ -267,12 +309,12 @@ impl TypeState {
     }
 
     /// Searches for the invalid resource of a SotW response.
-    fn isolate(&mut self, response: SentResponse) {
+    fn isolate(&mut self, response: SentResponse, text: &NackText<'_>) {
         let nonce = response.id.nonce;
         self.nacked.suspects.acked(|sent| sent < nonce);
         let sent = match &response.names {
             ResponseNames::Selected(sent) if self.is_complete() => sent,
-            _ => return self.isolate_rest(response.names),
+            _ => return self.isolate_rest(response.names, text),
         };
         if self.in_flight.is_overtaken(nonce) {
             return;
@@ -282,7 +324,7 @@ impl TypeState {
         match self.nacked.substitutes.nacked(sent, subscribed) {
             NackCause::Invalid(names) => {
                 let all = names.len();
-                suspects.nacked(&ResponseNames::Names(names), all);
+                suspects.isolate(&ResponseNames::Names(names), all, text);
             }
             NackCause::Missing(names) => suspects.queue(names, false),
             NackCause::Lacking => {}
@@ -290,10 +332,10 @@ impl TypeState {
     }
 
     /// The answers to later responses decide about the names that these hold.
-    fn isolate_rest(&mut self, names: ResponseNames) {
+    fn isolate_rest(&mut self, names: ResponseNames, text: &NackText<'_>) {
         let all = names.len();
         let rest = names.filtered(|name| !self.in_flight.awaits_name(name, None));
-        self.nacked.suspects.nacked(&rest, all);
+        self.nacked.suspects.isolate(&rest, all, text);
     }
 }
 

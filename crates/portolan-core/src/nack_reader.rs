@@ -1,0 +1,37 @@
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use crate::Name;
+use crate::internal::catch_panic;
+
+type Read = dyn Fn(&str) -> Vec<String> + Send + Sync;
+
+/// The function of [`ResourceType::with_nack_reader`](crate::ResourceType::with_nack_reader). Its wrapper keeps `ResourceType`
+/// unwind safe, which programs can rely on.
+pub(crate) struct NackReader(AssertUnwindSafe<Arc<Read>>);
+
+impl NackReader {
+    pub(crate) fn new(read: impl Fn(&str) -> Vec<String> + Send + Sync + 'static) -> Self {
+        Self(AssertUnwindSafe(Arc::new(read)))
+    }
+
+    /// The names in a message. A client chooses the message, so a panic of the function only means that there are none.
+    pub(crate) fn read(&self, message: &str) -> Vec<Name> {
+        let read: &Read = &**self.0;
+        let names = catch_panic(|| read(message)).unwrap_or_default();
+        names.into_iter().map(Name::from).collect()
+    }
+}
+
+impl Clone for NackReader {
+    fn clone(&self) -> Self {
+        Self(AssertUnwindSafe(Arc::clone(&self.0.0)))
+    }
+}
+
+impl fmt::Debug for NackReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("NackReader")
+    }
+}
