@@ -67,6 +67,13 @@ pub trait View: Debug + Send {
     /// The client changed its subscription. Only sources that resolve names or notify streams by name need this.
     fn subscription_changed(&mut self, _change: &SubscriptionChange<'_>) {}
 
+    /// Whether the source looks up the subscribed names of a type. A publication from before a subscription then does not show
+    /// whether its name exists.
+    #[doc(hidden)]
+    fn looks_up(&self, _type_url: &TypeUrl) -> bool {
+        false
+    }
+
     /// A response was sent, ACKed or NACKed. Must not block.
     fn delivered(&mut self, _delivery: &Delivery<'_>) {}
 

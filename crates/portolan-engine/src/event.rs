@@ -85,6 +85,14 @@ pub enum Event {
         /// The type.
         type_url: TypeUrl,
     },
+    /// A reconnecting client has claimed resources without subscribing to them, so it loses them or their updates. Only for the log.
+    #[doc(hidden)]
+    ClaimsWithoutSubscription {
+        /// The type.
+        type_url: TypeUrl,
+        /// The first few names.
+        examples: Vec<Name>,
+    },
     /// The client has ACKed or NACKed everything of a publication. There is one event per publication, and another one each
     /// time that `rejecting` changes.
     Settled {

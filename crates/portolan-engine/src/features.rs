@@ -20,7 +20,8 @@ pub struct ClientFeatures {
     wrapper: bool,
     sotw_heartbeats: bool,
     legacy_wildcard: bool,
-    skips_repeats: bool,
+    claims_as_subscriptions: bool,
+    is_envoy: bool,
 }
 
 impl Default for ClientFeatures {
@@ -30,7 +31,8 @@ impl Default for ClientFeatures {
             wrapper: false,
             sotw_heartbeats: false,
             legacy_wildcard: true,
-            skips_repeats: false,
+            claims_as_subscriptions: false,
+            is_envoy: false,
         }
     }
 }
@@ -53,13 +55,20 @@ impl ClientFeatures {
             sotw_heartbeats: ttl && wrapper && !is_envoy,
             // A gRPC client that unsubscribed from all names reconnects with an empty list.
             legacy_wildcard: !node.user_agent_name().starts_with("gRPC"),
-            skips_repeats: is_envoy,
+            claims_as_subscriptions: false,
+            is_envoy,
         }
     }
 
     /// Whether the client ACKs a secret or an extension configuration that it has just NACKed, if it is sent again.
     pub(crate) const fn skips_repeats(self) -> bool {
-        self.skips_repeats
+        self.is_envoy
+    }
+
+    /// Whether the client may wrongly expect updates of the names that it only claims. Envoy subscribes again to each name that it
+    /// needs. Its other claims are resources of a wildcard or of an alias.
+    pub(crate) const fn may_lose_claims(self) -> bool {
+        !self.is_envoy && !self.claims_as_subscriptions
     }
 
     /// Sets whether the client supports TTLs (C-285). Default: `false`.
@@ -93,6 +102,25 @@ impl ClientFeatures {
     pub const fn with_legacy_wildcard(mut self, on: bool) -> Self {
         self.legacy_wildcard = on;
         self
+    }
+
+    /// Sets whether the names in `initial_resource_versions` count as subscriptions, as they do in Istio. Default: `false`, as in the
+    /// specification.
+    ///
+    /// Switch it on for a delta client that does not subscribe again after a reconnect, such as Junction, or ztunnel in its
+    /// on-demand mode. Each name that the client claims is then limited, looked up and updated like a subscribed one. A claim
+    /// neither starts nor ends a wildcard. Envoy does not need the switch, and would cost a subscription for each of its resources.
+    #[must_use]
+    pub const fn with_claims_as_subscriptions(mut self, on: bool) -> Self {
+        self.claims_as_subscriptions = on;
+        self
+    }
+
+    /// See [`with_claims_as_subscriptions`](Self::with_claims_as_subscriptions).
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn claims_as_subscriptions(self) -> bool {
+        self.claims_as_subscriptions
     }
 
     /// See [`with_ttl`](Self::with_ttl).
@@ -167,9 +195,8 @@ mod tests {
             let with = |node: Node, feature: &&str| node.with_client_feature(*feature);
             let features = ClientFeatures::of(&announced.iter().fold(node, with));
             let (ttl, wrapper, heartbeats) = can;
-            let skips_repeats = agent == "envoy";
             let expected = ClientFeatures {
-                skips_repeats,
+                is_envoy: agent == "envoy",
                 ..ClientFeatures::default()
             }
             .with_ttl(ttl)

@@ -110,11 +110,10 @@ impl XdsServerBuilder {
         self
     }
 
-    /// Overrides the features of single clients: whether they support TTLs, and whether a request without names
-    /// subscribes to all resources. Default: [`ClientFeatures::of`], which reads the features from the node.
+    /// Overrides the features of single clients: whether they support TTLs, whether a request without names
+    /// subscribes to all resources, and whether claimed names count as subscriptions. Default: [`ClientFeatures::of`], which reads the features from the node.
     ///
-    /// If the function panics, the server closes the stream. The page `docs/guide/clients.md` of the repository describes one
-    /// server for Envoys, gRPC clients and ztunnel.
+    /// The server calls the function once per stream, before the admission check. If it panics, the server closes the stream.
     ///
     /// ```
     /// use std::sync::Arc;

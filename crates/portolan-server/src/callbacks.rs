@@ -113,6 +113,7 @@ pub struct RequestInfo<'a> {
     pub(crate) type_url: &'a str,
     pub(crate) request: &'a Request,
     pub(crate) len: usize,
+    pub(crate) subscribing_claims: usize,
 }
 
 impl<'a> RequestInfo<'a> {
@@ -121,6 +122,7 @@ impl<'a> RequestInfo<'a> {
             type_url: type_url(scope, &inbound.request),
             request: &inbound.request,
             len: inbound.len,
+            subscribing_claims: inbound.subscribing_claims,
         }
     }
 
@@ -151,12 +153,13 @@ impl<'a> RequestInfo<'a> {
         }
     }
 
-    /// Number of names in a SotW request, or of new names in a delta request.
+    /// Number of names in a SotW request, or of new names in a delta request. It includes the claimed names if these
+    /// [count as subscriptions](crate::ClientFeatures::with_claims_as_subscriptions).
     #[must_use]
     pub fn names(&self) -> usize {
         match self.request {
             Request::Sotw(request) => request.repeated_names.unwrap_or(request.names.len()),
-            Request::Delta(request) => request.subscribe.len(),
+            Request::Delta(request) => request.subscribe.len() + self.subscribing_claims,
             _ => 0,
         }
     }

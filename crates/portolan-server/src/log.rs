@@ -28,7 +28,7 @@ pub(crate) struct ClientLog {
 }
 
 /// The number of events with a line of level INFO or WARN.
-const EVENT_KINDS: usize = 9;
+const EVENT_KINDS: usize = 10;
 
 impl ClientLog {
     /// A node has opened its first stream.
@@ -80,6 +80,7 @@ impl ClientLog {
                 names,
                 reason: RemovalDelayEnd::TimedOut,
             } => (8, type_url, names.first().map(|name| &**name)),
+            Event::ClaimsWithoutSubscription { type_url, .. } => (9, type_url, None),
             _ => return line(0),
         };
         self.events[kind].write((node, type_url.as_str(), detail), line);

@@ -241,6 +241,12 @@ impl View for MuxView {
         }
     }
 
+    fn looks_up(&self, type_url: &TypeUrl) -> bool {
+        let parts = self.routes.parts(type_url).iter();
+        let mut parts = parts.filter_map(|part| self.parts[*part].as_ref());
+        parts.any(|part| part.view.looks_up(type_url))
+    }
+
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         let state = self.state.get_mut();
         match delivery.outcome {

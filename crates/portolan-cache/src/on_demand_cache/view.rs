@@ -62,6 +62,10 @@ impl<K: GroupKey> View for OnDemandView<K> {
         self.snapshots.subscription_changed(change);
     }
 
+    fn looks_up(&self, type_url: &TypeUrl) -> bool {
+        self.store.resolves(type_url)
+    }
+
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         self.snapshots.delivered(delivery);
     }

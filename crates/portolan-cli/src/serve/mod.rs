@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan::prelude::*;
+use portolan::server::ClientFeatures;
 use portolan::server::transport::{Serve, Tls, TlsFiles};
 use portolan::steering::DiskStore;
 use portolan::translator::SourceState;
@@ -62,6 +63,10 @@ pub(crate) struct Args {
     /// Also serve the REST variant of the protocol, and accept HTTP/1.1.
     #[arg(long)]
     rest: bool,
+    /// Treat the names that a reconnecting delta client lists in `initial_resource_versions` as subscriptions, as Istio does.
+    /// Junction needs this.
+    #[arg(long)]
+    claims_as_subscriptions: bool,
     /// Validate the resources of each group with this Envoy binary before they are published. Files that the resources name must
     /// exist on this machine too.
     #[arg(long, value_name = "PATH")]
@@ -176,6 +181,10 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     let mut builder = ControlPlane::builder(binding.clone(), translate)
         .with_checks(args.directory.proxies().publication_checks())
         .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
+    if args.claims_as_subscriptions {
+        let features = |node: &Node| ClientFeatures::of(node).with_claims_as_subscriptions(true);
+        builder = builder.with_server(move |server| server.with_client_features(features));
+    }
     if !binding.patterns.is_empty() {
         builder = builder.with_admission(binding);
     }

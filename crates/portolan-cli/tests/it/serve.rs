@@ -7,6 +7,7 @@ use std::process::Command;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::build;
 use portolan_harness::{Delta, Program, connect, exchange};
+use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
 use tempfile::TempDir;
 
 /// A running `portolan serve`.
@@ -86,6 +87,30 @@ async fn after_an_invalid_change_clients_keep_the_previous_resources() {
 
     write(path, "all.yaml", &["web", "api"]);
     assert_eq!(client.accept_names().await, ["api"]);
+}
+
+#[tokio::test]
+async fn a_claimed_name_is_a_subscription_only_with_the_flag() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["claimed", "subscribed"]);
+    let reconnect = async |server: &Server| {
+        let channel = connect(&server.address).await.unwrap();
+        let mut client = Delta::open(channel, "proxy", &[]).await.unwrap();
+        let request = DeltaDiscoveryRequest {
+            node: Some(build::node("proxy", "edge")),
+            type_url: CLUSTER.to_string(),
+            resource_names_subscribe: vec!["subscribed".to_owned()],
+            initial_resource_versions: [("claimed".to_owned(), String::new())].into(),
+            ..DeltaDiscoveryRequest::default()
+        };
+        client.requests.send(request).unwrap();
+        client.accept_names().await
+    };
+    let mut server = Server::start(directory.path());
+    assert_eq!(reconnect(&server).await, ["subscribed"]);
+    server.program.expect("--claims-as-subscriptions");
+    let server = Server::start_with(directory.path(), &["--claims-as-subscriptions"]);
+    assert_eq!(reconnect(&server).await, ["claimed", "subscribed"]);
 }
 
 #[test]

@@ -43,7 +43,11 @@ pub(super) fn handle(
             .subscription
             .apply_delta(subscribe, unsubscribe, legacy_wildcard)
     };
-    let change = change.map_err(|invalid| state.invalid_name(invalid))?;
+    let mut change = change.map_err(|invalid| state.invalid_name(invalid))?;
+    if !versions.is_empty() {
+        client.read_claims(at, &versions, unsubscribe, &mut change)?;
+    }
+    let state = &mut client.types[at];
     state.forget_nacked(&change, had_wildcard);
     state.update_delivered(&change, had_wildcard);
     if is_first {
@@ -74,6 +78,29 @@ pub(super) fn handle(
 }
 
 impl Client {
+    /// Subscribes to the names in `initial_resource_versions`, if they count as subscriptions for this client. `change` is the
+    /// effect of the rest of the request, so the wildcard is decided already.
+    fn read_claims(
+        &mut self,
+        at: usize,
+        versions: &[(Bytes, Bytes)],
+        unsubscribe: &[Bytes],
+        change: &mut SubscriptionUpdate,
+    ) -> Result<(), ProtocolError> {
+        let features = self.stream.features;
+        let state = &mut self.types[at];
+        state.may_lose_claims = features.may_lose_claims();
+        if !features.claims_as_subscriptions() {
+            return Ok(());
+        }
+        let names = state.subscription.unsubscribed_claims(versions);
+        let names = names.map_err(|invalid| state.invalid_name(invalid))?;
+        self.check_claimed_names(at, &names, versions)?;
+        let state = &mut self.types[at];
+        let added = state.subscription.add_claims(&names, unsubscribe, change);
+        added.map_err(|invalid| state.invalid_name(invalid))
+    }
+
     /// The names that need a reply to the first request of a type, even if the client has their current version. If endpoints
     /// are requested before their clusters, or on a stream of their own, a cluster warms until they arrive (C-268).
     fn early_replies(&mut self, at: usize) -> EarlyNames {
@@ -115,7 +142,7 @@ impl TypeState {
         Ok(())
     }
 
-    /// The versions that a client names in `initial_resource_versions`. They are not a subscription (C-173).
+    /// The versions that a client names in `initial_resource_versions`. By default they are not a subscription (C-173).
     ///
     /// A client that subscribes to an alias names the version of the resource's own name. Whether it is subscribed to that
     /// resource is known when the resource is compared, so no version is left out here.

@@ -119,6 +119,22 @@ impl Client {
         load.check(url, "resource_names_subscribe", limits)
     }
 
+    /// Checks the claimed `names` that are about to become subscriptions.
+    pub(super) fn check_claimed_names(
+        &self,
+        at: usize,
+        names: &[Bytes],
+        versions: &[(Bytes, Bytes)],
+    ) -> Result<(), ProtocolError> {
+        let mut load = Load::of(self);
+        load.add(names);
+        for (name, version) in versions {
+            load.bytes += name.len() + version.len();
+        }
+        let limits = self.stream.config.limits();
+        load.check(self.types[at].url(), "initial_resource_versions", limits)
+    }
+
     /// Checks the names that need a reply. Those that the client unsubscribed from are not part of its subscription.
     pub(super) fn check_pending_replies(&self, at: usize) -> Result<(), ProtocolError> {
         let state = &self.types[at];

@@ -85,6 +85,7 @@ impl Client {
 
     /// Notes the new subscription outside of its type, and reports it.
     fn subscribed_to(&mut self, at: usize, change: SubscriptionUpdate) {
+        self.types[at].has_new_names |= !change.added.is_empty();
         let state = &self.types[at];
         let type_url = state.url();
         let subscription = &state.subscription;

@@ -190,12 +190,23 @@ impl<'a> OwnChanges<'a> {
             }
             // The client keeps what it has until the lookup ends.
             None if self.set.is_pending(name) => {}
+            None if self.is_claimed_alias(name) => {}
             None => {
                 if delivered.holds_name(name, subscription) || self.is_removed_claim(name) {
                     self.removals.push(name.clone());
                 }
             }
         }
+    }
+
+    /// Whether a claim that counts as a subscription is the alias of a resource. ztunnel claims the aliases that it has requested,
+    /// and would forget one that is reported as removed.
+    fn is_claimed_alias(&self, name: &Name) -> bool {
+        let subscription = &self.state.subscription;
+        subscription.has_claimed_names()
+            && !subscription.is_wildcard()
+            && self.state.delivered.claims(name)
+            && subscription.resolve(self.set, name).next().is_some()
     }
 
     /// Whether the client claimed a removed resource without being subscribed to its name: it may be subscribed to an alias. The

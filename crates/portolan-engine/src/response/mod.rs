@@ -7,6 +7,7 @@ mod diff;
 mod encoding;
 mod find_invalid;
 mod full_state;
+mod lookups;
 mod outcome;
 mod partial;
 mod payload;

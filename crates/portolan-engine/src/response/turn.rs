@@ -80,7 +80,8 @@ impl Turns {
         view: &dyn View,
     ) -> Option<Response> {
         if let Some(turn) = &mut self.current
-            && turn.has_missed_versions(client)
+            && (turn.has_missed_versions(client)
+                || client.has_unloaded_lookups(turn.last.as_ref(), view))
         {
             // The client needs all parts of a split response first.
             if let Some(part) = turn.send_rest(client, now) {
@@ -163,6 +164,7 @@ impl Turn {
         view: &dyn View,
         publication: Publication,
     ) -> Self {
+        client.note_load();
         planner.note_publication(&publication);
         Self {
             snapshot: permit(client, planner, publication.snapshot(), view, now),
@@ -213,6 +215,7 @@ impl Turn {
             self.snapshot = permit(client, planner, self.publication.snapshot(), view, now);
         }
         while let Some(at) = self.advance(client) {
+            client.report_lost_claims(at, &self.snapshot, view);
             let was_complete = core::mem::replace(&mut self.is_complete, true);
             let response = self.send_type(client, planner, at, now);
             if !self.is_complete {

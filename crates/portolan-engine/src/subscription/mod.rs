@@ -27,6 +27,8 @@ pub(crate) struct Subscription {
     wildcard: Wildcard,
     /// Whether the client ever subscribed to a name or `*` of this type on this stream (C-065).
     ever_named: bool,
+    /// Whether the names in `initial_resource_versions` were added to `names`.
+    has_claimed_names: bool,
     /// Identifies the names of the last SotW request.
     fingerprint: Option<Fingerprint>,
 }
@@ -50,6 +52,7 @@ impl Subscription {
             spellings: Spellings::default(),
             wildcard: Wildcard::default(),
             ever_named: false,
+            has_claimed_names: false,
             fingerprint: None,
         }
     }
@@ -94,6 +97,10 @@ impl Subscription {
     pub(crate) fn names_name(&self, name: &Name) -> bool {
         let by_glob = || self.has_globs() && name.glob().is_some_and(|g| self.names.contains(&g));
         self.names.contains(name) || by_glob()
+    }
+
+    pub(crate) fn has_claimed_names(&self) -> bool {
+        self.has_claimed_names
     }
 
     pub(crate) fn has_globs(&self) -> bool {

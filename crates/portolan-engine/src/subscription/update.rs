@@ -181,6 +181,38 @@ impl Subscription {
         Ok(change)
     }
 
+    /// The claimed names without a subscription by name. The member of a glob needs none, and must end with its glob. No resource
+    /// is called `*`, so that claim starts no wildcard.
+    pub(crate) fn unsubscribed_claims(
+        &self,
+        versions: &[(Bytes, Bytes)],
+    ) -> Result<Vec<Bytes>, InvalidName> {
+        let mut names = Vec::new();
+        for (name, _version) in versions {
+            let text = text(name, "initial_resource_versions")?;
+            if text != WILDCARD && !self.names_name(&Name::from(text)) {
+                names.push(name.clone());
+            }
+        }
+        Ok(names)
+    }
+
+    /// Subscribes to claimed names, unless their request unsubscribes from them, and adds them to the `change` of that request.
+    pub(crate) fn add_claims(
+        &mut self,
+        names: &[Bytes],
+        unsubscribe: &[Bytes],
+        change: &mut SubscriptionUpdate,
+    ) -> Result<(), InvalidName> {
+        let claimed = self.apply_delta(names, unsubscribe, false)?.added;
+        self.has_claimed_names = true;
+        let mut added = [&*change.added, &*claimed].concat();
+        // The stable sort merges the two sorted runs.
+        added.sort();
+        change.added = AddedNames::new(added);
+        Ok(())
+    }
+
     fn set_wildcard(&mut self, wildcard: Wildcard) -> SubscriptionUpdate {
         let was = self.is_wildcard();
         let before = core::mem::replace(&mut self.wildcard, wildcard);

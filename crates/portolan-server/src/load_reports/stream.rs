@@ -152,6 +152,7 @@ impl LoadStream {
                 type_url: "",
                 request,
                 len,
+                subscribing_claims: 0,
             },
             attached: &attached,
             open_streams: &server.open_streams,

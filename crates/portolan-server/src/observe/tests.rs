@@ -90,6 +90,7 @@ fn record(record: &StreamRecord, stream: &StreamInfo, push: &Push) {
         type_url: push.response.type_url.as_str(),
         request: &push.ack,
         len: 100,
+        subscribing_claims: 0,
     };
     record.notify(|callbacks| callbacks.request(stream, &ack));
     for event in &push.events {

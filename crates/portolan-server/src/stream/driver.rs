@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{Delivery, DeliveryOutcome, Node, View as _};
-use portolan_engine::{Event, Scope, Session};
+use portolan_engine::{ClientFeatures, Event, Scope, Session};
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
@@ -56,6 +56,7 @@ pub(super) struct Driver<'a> {
     call: Option<Box<Call>>,
     node: Arc<Node>,
     nodes: NodeWatch,
+    features: ClientFeatures,
     /// The request for the next iteration. The driver reads no other one before, so flow control slows down a client that
     /// sends faster than the session can process.
     inbound: Option<Inbound>,
@@ -98,7 +99,7 @@ impl<'a> Driver<'a> {
         let session = &server.session;
         let session = config.transitions.session(session, node, &opened.call.peer);
         let mut session = Session::new(method.variant(), scope.clone(), session);
-        session.set_features(config.features.node(node));
+        session.set_features(opened.features);
         // A reconnecting client may have applied responses that it never ACKed, so its versions prove nothing for these
         // resources. The session must know them before it reads the first request.
         let (registration, unacked) = server.unacked.open(node.id(), &scope);
@@ -116,6 +117,7 @@ impl<'a> Driver<'a> {
             call: again.then_some(opened.call),
             node: opened.node,
             nodes: opened.nodes,
+            features: opened.features,
             inbound: Some(opened.first),
             epoch,
             start: opened.start,
@@ -405,6 +407,7 @@ impl<'a> Driver<'a> {
             Some(Some(request)) => {
                 let mut inbound = request.decode(&self.stream.server.large_work).await?;
                 self.redact_nack(&mut inbound).await;
+                inbound.count_claims(self.features);
                 self.admit(&inbound).await?;
                 self.inbound = Some(inbound);
             }

@@ -97,6 +97,15 @@ fn log(event: &Event, suppressed: u64) {
                 "client subscribed by name, which ends its wildcard"
             );
         }
+        Event::ClaimsWithoutSubscription { type_url, examples } => {
+            tracing::warn!(
+                type_url = type_url.as_str(),
+                examples = ?Few(examples),
+                switch = "ClientFeatures::with_claims_as_subscriptions, or portolan serve --claims-as-subscriptions",
+                suppressed,
+                "client reconnected without subscribing to its resources, and loses them or their updates"
+            );
+        }
         Event::UnsupportedVariant { type_url, variant } => {
             tracing::warn!(
                 type_url = type_url.as_str(),

@@ -98,6 +98,10 @@ impl View for WatchedView {
         self.view.subscription_changed(change);
     }
 
+    fn looks_up(&self, type_url: &TypeUrl) -> bool {
+        self.view.looks_up(type_url)
+    }
+
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         self.view.delivered(delivery);
     }

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Malformed, Value};
 use portolan_core::text_without_secrets;
-use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
+use portolan_engine::{ClientFeatures, DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
 use super::RequestError;
 use crate::limits::large_work::Size;
@@ -30,11 +30,23 @@ pub(crate) struct Inbound {
     pub(crate) node: Option<Bytes>,
     /// Length of the message.
     pub(crate) len: usize,
+    /// The number of names in `initial_resource_versions` that count as subscriptions.
+    pub(crate) subscribing_claims: usize,
     /// Held until the request was handled.
     pub(super) _memory: Option<Reservation>,
 }
 
 impl Inbound {
+    /// Counts the claims of the request as subscriptions if they are such for its client, so that the admission check and the
+    /// estimate of the work see them.
+    pub(crate) fn count_claims(&mut self, features: ClientFeatures) {
+        if let Request::Delta(request) = &self.request
+            && features.claims_as_subscriptions()
+        {
+            self.subscribing_claims = request.initial_versions.len();
+        }
+    }
+
     /// The work that the request can cause.
     pub(crate) fn size(&self) -> Size {
         Size(self.names()).max(Size::of_bytes(self.len))
@@ -47,7 +59,7 @@ impl Inbound {
             Request::Sotw(request) => request.names.len(),
             Request::Delta(request) => {
                 let names = request.subscribe.len() + request.unsubscribe.len();
-                8 * names + request.initial_versions.len()
+                8 * (names + self.subscribing_claims) + request.initial_versions.len()
             }
             _ => 0,
         }
@@ -105,6 +117,7 @@ fn read_sotw(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
         request: request.into(),
         node,
         len,
+        subscribing_claims: 0,
         _memory: None,
     })
 }
@@ -135,6 +148,7 @@ fn read_delta(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
         request: request.into(),
         node,
         len,
+        subscribing_claims: 0,
         _memory: None,
     })
 }

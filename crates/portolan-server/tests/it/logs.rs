@@ -18,7 +18,7 @@ use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, registry};
 
-use crate::client::{Client, SOTW, clusters, nack};
+use crate::client::{Client, DELTA, SOTW, clusters, delta_clusters, nack};
 use crate::source::TestSource;
 
 /// Records the messages and fields of log events as rows of the tables in the documentation.
@@ -136,6 +136,13 @@ async fn open_stream_with_all_events(xds: &XdsServer, source: &TestSource) {
     another.resource_names = vec!["a".into()];
     client.send(&another);
     client.response().await;
+    let mut claims = delta_clusters("c");
+    claims.resource_names_subscribe = vec!["other".into()];
+    claims.initial_resource_versions = [("a".into(), "1".into())].into();
+    let mut reconnected = Client::open(xds, DELTA).await;
+    reconnected.send(&claims);
+    reconnected.frame().await;
+    drop(reconnected);
     let mut nameless = Client::open(xds, SOTW).await;
     nameless.send(&DiscoveryRequest::default());
     nameless.ended().await;

@@ -14,9 +14,7 @@ use portolan_core::{
     Announced, Delivery, DeliveryOutcome, Peer, Settlement, Source, SubscriptionChange, TypeUrl,
     View,
 };
-use portolan_engine::{
-    ClientFeatures, Event, ProtocolError, Request, Response, Scope, Session, UnackedResources,
-};
+use portolan_engine::{Event, ProtocolError, Request, Response, Scope, Session, UnackedResources};
 
 use self::invariants::Invariants;
 use self::link::Link;
@@ -243,7 +241,7 @@ impl<C: Client> Pair<C> {
         let opened = self.source.open(&self.setup.node, &Peer::unknown(), waker);
         let (scope, config) = (self.setup.scope.clone(), Arc::clone(&self.setup.config));
         let mut session = Session::new(self.client.variant(), scope, config);
-        session.set_features(ClientFeatures::of(&self.setup.node));
+        session.set_features((self.setup.features)(&self.setup.node));
         session.restore_unacked(std::mem::take(&mut self.unsettled));
         let mut view = opened.expect("the source of a test serves its node");
         view.wake_selectively();

@@ -2,7 +2,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::Node;
-use portolan_engine::{Scope, SessionConfig};
+use portolan_engine::{ClientFeatures, Scope, SessionConfig};
 
 use crate::fixture::FixtureReferences;
 
@@ -23,6 +23,7 @@ pub struct Setup {
     pub(super) latency: Duration,
     pub(super) window: usize,
     pub(super) node: Arc<Node>,
+    pub(super) features: fn(&Node) -> ClientFeatures,
 }
 
 impl Default for Setup {
@@ -33,6 +34,7 @@ impl Default for Setup {
             latency: Duration::ZERO,
             window: usize::MAX,
             node: Arc::new(Node::new("testkit")),
+            features: ClientFeatures::of,
         }
     }
 }
@@ -76,6 +78,14 @@ impl Setup {
     #[must_use]
     pub fn with_node(mut self, node: Node) -> Self {
         self.node = Arc::new(node);
+        self
+    }
+
+    /// The features of the client. Default: [`ClientFeatures::of`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_features(mut self, of: fn(&Node) -> ClientFeatures) -> Self {
+        self.features = of;
         self
     }
 }

@@ -1,6 +1,7 @@
 //! The protocol in the simulation, with virtual time.
 
 mod aliases;
+mod claims_as_subscriptions;
 mod deletion;
 mod endpoints_after_clusters;
 mod envoy_model;
@@ -13,6 +14,7 @@ mod invalid_resources;
 mod leases;
 mod limits;
 mod model;
+mod nack_reader;
 mod nack_retry;
 mod nacks;
 mod nonces;
