@@ -135,7 +135,8 @@ impl DemoClient {
         .await;
     }
 
-    async fn send(&mut self, mut request: DeltaDiscoveryRequest) {
+    /// Sends any request. The first one gets the node.
+    pub async fn send(&mut self, mut request: DeltaDiscoveryRequest) {
         request.node = self.node.take();
         // If the stream is closed, `next` returns the status.
         let _ = self.requests.send(request).await;

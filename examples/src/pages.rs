@@ -27,6 +27,9 @@ mod message_types {}
 #[doc = include_str!("../../docs/guide/multi-tenant-gateway.md")]
 mod multi_tenant_gateway {}
 
+#[doc = include_str!("../../docs/guide/own-data-plane.md")]
+mod own_data_plane {}
+
 #[doc = include_str!("../../docs/guide/replace-an-ads-server.md")]
 mod replace_an_ads_server {}
 

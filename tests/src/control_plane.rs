@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use portolan::cache::{MuxCache, SnapshotCache};
 use portolan::core::node_hash::NodeCluster;
-use portolan::core::{Snapshot, SnapshotBuilder, SnapshotWriter, Source, TypeUrl};
-use portolan::server::{LoadReports, SafeTimes, SessionConfig, Transitions, XdsServer};
+use portolan::core::{Node, Snapshot, SnapshotBuilder, SnapshotWriter, Source, TypeUrl};
+use portolan::server::{
+    ClientFeatures, LoadReports, SafeTimes, SessionConfig, Transitions, XdsServer,
+};
 use portolan::steering::{DiskStore, Steering};
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpSocket};
@@ -24,6 +26,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 pub struct TestControlPlane {
     group: String,
     session: SessionConfig,
+    features: Features,
     writer: Writer,
     /// The directory of the store.
     disk: Option<TempDir>,
@@ -35,6 +38,7 @@ pub struct TestControlPlane {
     reservation: Option<TcpSocket>,
 }
 
+type Features = fn(&Node) -> ClientFeatures;
 type Writer = Box<dyn SnapshotWriter<String>>;
 
 /// An additional source for one type.
@@ -101,10 +105,17 @@ impl TestControlPlane {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let source = put_together(reader, beside.as_ref());
-        let running = Some(serve(listener, source, session.clone(), &recorder));
+        let running = Some(serve(
+            listener,
+            source,
+            session.clone(),
+            ClientFeatures::of,
+            &recorder,
+        ));
         Ok(Self {
             group: group.to_owned(),
             session,
+            features: ClientFeatures::of,
             writer,
             disk,
             beside,
@@ -113,6 +124,11 @@ impl TestControlPlane {
             running,
             reservation: None,
         })
+    }
+
+    /// After its next restart, the claims of all clients count as subscriptions.
+    pub fn count_claims_as_subscriptions(&mut self) {
+        self.features = |node| ClientFeatures::of(node).with_claims_as_subscriptions(true);
     }
 
     /// Its address.
@@ -228,7 +244,13 @@ impl TestControlPlane {
         let listener = TcpListener::bind(self.address).await?;
         let session = self.session.clone();
         let source = put_together(reader, self.beside.as_ref());
-        self.running = Some(serve(listener, source, session, &self.recorder));
+        self.running = Some(serve(
+            listener,
+            source,
+            session,
+            self.features,
+            &self.recorder,
+        ));
         Ok(())
     }
 }
@@ -275,10 +297,12 @@ fn serve(
     listener: TcpListener,
     source: Arc<dyn Source>,
     session: SessionConfig,
+    features: Features,
     recorder: &Arc<Recorder>,
 ) -> Running {
     let xds = XdsServer::builder(source)
         .with_session(|_| session)
+        .with_client_features(features)
         .with_callbacks(Arc::<Recorder>::clone(recorder))
         .build();
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));

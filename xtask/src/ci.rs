@@ -56,7 +56,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("steering", "quarantine, rollouts and restarts with real Envoys", traffic::steering),
     gate("long-day", "the gate day for longer, with a new seed and the stated time limits", day::long),
     gate("grpc-go", "grpc-go loses no calls while its configuration changes", grpc::go),
-    gate("junction", "junction-core, a delta client, follows changes", crate::clients::junction),
+    gate("junction", "junction-core, a delta client, follows changes and survives a restart", crate::clients::junction),
     gate("attack", "hostile clients do not affect others", attack::run),
     gate("page", "the fleet page works in a browser", page::run),
     gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),

@@ -196,6 +196,30 @@ fn on_demand_virtual_hosts() {
     );
 }
 
+/// The gate `interop` runs the control plane with a real Envoy.
+#[test]
+fn own_data_plane() {
+    let program = Program::start(env!("CARGO_BIN_EXE_own_data_plane"), [""; 0]);
+    assert_eq!(
+        program.finish(),
+        [
+            "subscribe to all policies",
+            "  received admin",
+            "  received cart",
+            "  received typo",
+            "  NACKed typo",
+            "request the service cart",
+            "  cart does not exist",
+            "create it",
+            "  received cart",
+            "reconnect without a subscription",
+            "  received cart",
+            "delete it",
+            "  cart does not exist",
+        ]
+    );
+}
+
 #[test]
 fn publish_gate() {
     const MISSING: &str =

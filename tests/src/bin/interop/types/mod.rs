@@ -9,6 +9,7 @@ mod never_warm;
 mod older;
 mod on_demand_cluster;
 mod on_demand_secret;
+mod own_data_plane;
 mod port_taken;
 mod resolved;
 mod rest;
@@ -65,6 +66,9 @@ pub(crate) const PROMPT_CHECKS: &[Row] = &[
     ("VHDS by alias", DELTA_MUXES, |s| Box::pin(virtual_host::check_aliases(s))),
     ("VHDS resolved", DELTA_MUXES, |s| Box::pin(virtual_host::check_resolved(s))),
     ("ODCDS", ALL_DELTA, |s| Box::pin(on_demand_cluster::check(s))),
+    ("ODCDS with claims as subscriptions", ALL_DELTA, |s| Box::pin(on_demand_cluster::check(s.with_claims_as_subscriptions()))),
+    ("VHDS with claims as subscriptions", ALL_DELTA, |s| Box::pin(virtual_host::check(s.with_claims_as_subscriptions()))),
+    ("the example own_data_plane", DELTA_MUXES, |s| Box::pin(own_data_plane::check(s))),
     ("ODCDS resolved", DELTA_MUXES, |s| Box::pin(on_demand_cluster::check_resolved(s))),
 ];
 
@@ -162,6 +166,11 @@ impl Stage {
     ) -> Result<(), TestError> {
         self.plane = TestControlPlane::start_beside(GROUP, type_url, source).await?;
         Ok(())
+    }
+
+    fn with_claims_as_subscriptions(&mut self) -> &mut Self {
+        self.plane.count_claims_as_subscriptions();
+        self
     }
 
     /// Starts the Envoy.

@@ -14,14 +14,20 @@ pub(super) const SCOPES_FOLLOW_THEIR_SOURCE: EnvoyVersion = EnvoyVersion(38);
 impl Need {
     pub(super) fn of(check: &str, bootstrap: Bootstrap) -> Option<Self> {
         let (minor, error) = match check {
-            "VHDS" | "VHDS by alias" | "VHDS resolved" | "TTL of virtual hosts"
+            "VHDS"
+            | "VHDS with claims as subscriptions"
+            | "VHDS by alias"
+            | "VHDS resolved"
+            | "TTL of virtual hosts"
                 if !bootstrap.per_type =>
             {
                 (37, "vhds: only 'DELTA_GRPC' is supported")
             }
             "secrets on demand" => (37, "Didn't find a registered implementation"),
             // The request for a missing cluster waits, although Envoy has ACKed the answer.
-            "ODCDS" if bootstrap.per_type => (40, "late: nothing within"),
+            "ODCDS" | "ODCDS with claims as subscriptions" if bootstrap.per_type => {
+                (40, "late: nothing within")
+            }
             _ => return None,
         };
         Some(Self(EnvoyVersion(minor), error))
