@@ -10,7 +10,7 @@ use crate::plane::{Model, POLICY, Plane};
 
 pub(crate) async fn run(mut plane: Plane) -> Result<(), BoxError> {
     let mut model = Model::default();
-    for (name, text) in [("admin", "deny"), ("cart", "allow"), ("typo", "alow")] {
+    for (name, text) in [("admin", "deny"), ("cart", "allow"), ("typo", "permit")] {
         model.policies.insert(name.to_owned(), text.to_owned());
     }
     plane.update(model.clone()).await?;
