@@ -195,3 +195,12 @@ fn after_an_unknown_stream_only_a_pending_change_waits_long_for_an_older_cluster
     let steps = [warming, (Restart, &[], 3), (Connected, &moved, 30)];
     expect_wait(2, 2, &[Spare(Static)], &steps);
 }
+
+#[test]
+fn a_running_wait_outlasts_the_fetch_timeout_across_a_reconnect() {
+    let steps: [(How, &[Edit], u64); 2] = [
+        (How::OtherReplica, &[Route(0, 0, Some(New(Late)))], 10),
+        (Reconnect, &[], 30),
+    ];
+    expect_wait(20, 0, &[], &steps);
+}

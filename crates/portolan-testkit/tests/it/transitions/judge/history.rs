@@ -256,7 +256,7 @@ impl Run {
 
     /// Opens the next stream, with the memory that the server has of the node id.
     fn reconnect(&mut self, how: How) {
-        let mut is_unknown = how.hides_previous_stream() || self.resend_at.is_some();
+        let mut is_unknown = how.hides_previous_stream();
         let mut memory = memory_of(&self.pair);
         match how {
             How::Restart => memory.clear(),
@@ -290,7 +290,8 @@ impl Run {
         self.delayed_updates.clear();
         self.delayed_removals.clear();
         self.connected = self.pair.now();
-        self.resend_at = is_unknown.then_some(self.connected + RESEND);
+        let needs_resend = is_unknown || self.resend_at.is_some();
+        self.resend_at = needs_resend.then_some(self.connected + RESEND);
     }
 
     /// Returns whether the events then show a delay.
