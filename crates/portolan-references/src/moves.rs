@@ -21,6 +21,7 @@ const MAX_DEPTH: usize = 64;
 /// The difference between two versions of a resource.
 #[doc(hidden)]
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Moves {
     /// One entry for each route, proxy or filter of both versions whose clusters get other shares of its requests.
     pub shifts: Vec<Shift>,
@@ -31,6 +32,7 @@ pub struct Moves {
 /// The change of the clusters and weights of one route, proxy or filter.
 #[doc(hidden)]
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct Shift {
     /// The clusters whose share rises.
     pub gaining: Vec<Name>,

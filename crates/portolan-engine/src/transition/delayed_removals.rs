@@ -34,6 +34,13 @@ pub(super) struct DelayedRemovals {
     endpoints: Vec<Name>,
 }
 
+/// The planner's knowledge of the client before this plan.
+#[derive(Clone, Copy)]
+pub(super) struct ClientPast<'a> {
+    pub(super) known_clusters: &'a KnownClusters,
+    pub(super) previous_stream: &'a PreviousStream,
+}
+
 impl DelayedRemovals {
     pub(super) fn is_empty(&self) -> bool {
         self.clusters.is_empty() && self.endpoints.is_empty()
@@ -65,8 +72,7 @@ impl DelayedRemovals {
         change: &TypeChange<'_>,
         kept: &KeptReferrers<'_>,
         former_users: &FormerUsers,
-        known_clusters: &KnownClusters,
-        previous_stream: &PreviousStream,
+        past: ClientPast<'_>,
         plan: &mut Plan,
     ) {
         let url = change.url();
@@ -85,7 +91,7 @@ impl DelayedRemovals {
         while let Some((name, visit)) = unvisited.pop() {
             let mut removal = match last_plan.get(name) {
                 Some(removal) => *removal,
-                None => Removal::new(previous_stream.removal_clock(url, name)),
+                None => Removal::new(past.previous_stream.removal_clock(url, name)),
             };
             let usage = former_users.usage(cx, change.key(name), unknown_users);
             let mut end = removal.advance(
@@ -105,7 +111,7 @@ impl DelayedRemovals {
                 end = Some(RemovalDelayEnd::Overridden);
             } else if end.is_none()
                 && let Some(cluster) = change.from.get(name)
-                && known_clusters.was_never_active(cx, cluster)
+                && past.known_clusters.was_never_active(cx, cluster)
             {
                 // No connection uses the cluster. While it warms, Envoy ACKs no clusters, and requests none after a reconnect.
                 end = Some(RemovalDelayEnd::Unreferenced);

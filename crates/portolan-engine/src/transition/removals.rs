@@ -13,7 +13,7 @@ use super::changes::{ChangedTypes, TypeChange};
 use super::client_state::ClientState;
 use super::clocks::{PreviousStream, RemovalClock};
 use super::context::Context;
-use super::delayed_removals::{DelayedRemovals, KeptReferrers};
+use super::delayed_removals::{ClientPast, DelayedRemovals, KeptReferrers};
 use super::draining_routes::DrainingRoutes;
 use super::empty_clusters;
 use super::former_users::FormerUsers;
@@ -126,13 +126,16 @@ impl Removals {
             return keeps_referrer;
         }
 
+        let past = ClientPast {
+            known_clusters: inputs.known_clusters,
+            previous_stream: inputs.previous_stream,
+        };
         self.backends.plan_clusters(
             cx,
             clusters,
             &kept_referrers,
             &self.former_users,
-            inputs.known_clusters,
-            inputs.previous_stream,
+            past,
             plan,
         );
         // A client that keeps a removed cluster may request its endpoints only later.
