@@ -67,7 +67,7 @@ fn descend<'n, 't>(resource: &'n Node<'t>, mut path: &str, lists: &mut Lists<'n,
 /// The field of this name, or else the message of this type.
 fn named<'n, 't>(node: &'n Node<'t>, name: &str) -> Option<(&'n Node<'t>, Position)> {
     let has_type = |node: &Node<'_>| {
-        let full = type_of_struct(node).or(node.type_name());
+        let full = type_of_struct(node).or_else(|| node.type_name());
         let short = full.and_then(|full| full.rsplit('.').next());
         short.is_some_and(|short| is_same_name(short, name))
     };
@@ -79,7 +79,7 @@ fn named<'n, 't>(node: &'n Node<'t>, name: &str) -> Option<(&'n Node<'t>, Positi
         None if has_type(node) => (node, node.at),
         None => return None,
     };
-    let fields = type_of_struct(typed).and(typed.get("value"));
+    let fields = type_of_struct(typed).and_then(|_| typed.get("value"));
     Some((fields.unwrap_or(typed), at))
 }
 

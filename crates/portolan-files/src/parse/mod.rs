@@ -86,11 +86,8 @@ fn check_keys(entries: &[Entry<'_>]) -> Result<(), Remark> {
         _ => !keys.insert(&entry.key),
     });
     match repeated {
-        // A key without a value can be a secret that lacks the space after its colon.
-        Some((_, Entry { at, node, .. })) if node.is_null() => {
-            Err((*at, "duplicate key".to_owned()))
-        }
-        Some((_, Entry { at, key, .. })) => Err((*at, format!("duplicate key {key:?}"))),
+        // The parser has no schema, so any key can be inside of a secret. The position identifies it.
+        Some((_, entry)) => Err((entry.at, "duplicate key".to_owned())),
         None => Ok(()),
     }
 }

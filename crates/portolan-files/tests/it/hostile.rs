@@ -15,7 +15,7 @@ fn first(text: &[u8]) -> String {
 fn malformed_text_is_an_error_with_its_place() {
     for (text, expected) in [
         ("{ \"resources\": [\n}", "f:1:16: mismatched bracket"),
-        ("a: 1\na: 2", "f:2:1: duplicate key \"a\""),
+        ("a: 1\na: 2", "f:2:1: duplicate key"),
         ("\"\\ud800\"", "f:1:"),
         ("a: *b", "f:1:4: "),
         ("{", "f:"),

@@ -31,6 +31,7 @@ fn an_error_quotes_nothing_inside_a_sensitive_field() {
         ),
         (SECRET, secret("{hush: 1}"), "DataSource has no such field"),
         (SECRET, secret("{a:hush, a:hush}"), "duplicate key"),
+        (SECRET, secret("{hush: 1, hush: 2}"), "duplicate key"),
         (
             SECRET,
             typed("google.protobuf.Duration", "value: hush"),

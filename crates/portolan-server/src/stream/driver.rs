@@ -460,6 +460,10 @@ impl<'a> Driver<'a> {
     }
 
     /// Replaces the secrets of the NACKed resources. The session ignores the text of a NACK whose response is not in flight.
+    #[expect(
+        clippy::needless_pass_by_ref_mut,
+        reason = "the driver is not `Sync`, so only a unique borrow keeps the future `Send`"
+    )]
     async fn redact_nack(&mut self, inbound: &mut Inbound) {
         let request = RequestInfo::of(&self.scope, inbound);
         if request.error().is_none() {
