@@ -63,7 +63,7 @@ fn main() -> Result<ExitCode, TestError> {
     let same_gate = Arc::clone(&gate);
     runner.add(
         "no API key leaves through an error of Envoy",
-        async move || secrets::run(&args.envoy, &same_gate).await,
+        async move || Box::pin(secrets::run(&args.envoy, &same_gate)).await,
     );
     let name = "a missing extension is reported only if Envoy rejects the configuration";
     runner.add(name, async move || {
