@@ -1,7 +1,7 @@
 //! Validates a `TypedStruct` of a known type as that type.
 //!
 //! People use this form for fields that are newer than our schema. So an unknown name is only a warning, and so is each
-//! violation that the unknown field can resolve.
+//! lack of a field that the unknown one can replace.
 
 use portolan_resources::reflect::{StructFault, StructProblem, convert_typed_structs};
 
@@ -34,11 +34,10 @@ pub(super) fn validate(
         {
             continue;
         }
-        let can_depend_on_unknown = |problem: &StructProblem| {
-            !is_error(problem) && violation.path.starts_with(parent(&problem.path))
-        };
-        if matches!(violation.rule, Rule::OneofRequired | Rule::Structure)
-            && converted.problems.iter().any(can_depend_on_unknown)
+        if converted
+            .problems
+            .iter()
+            .any(|own| can_resolve(own, &violation))
         {
             violation.is_warning = true;
         }
@@ -67,6 +66,14 @@ fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violat
             newer,
         ),
         StructFault::UnknownValue => ("has a value that the checks do not know", newer),
+        StructFault::UnknownType => (
+            "is no type that the checks know, and Envoy rejects a TypedStruct with a type that it lacks",
+            "correct the type; if your Envoy lacks it, write this part as a TypedStruct too",
+        ),
+        StructFault::BothNames => (
+            "is set under both of its names, and Envoy takes either value",
+            "remove one of them",
+        ),
         StructFault::Invalid(says) => (says, "Envoy reads a TypedStruct as the type that it names"),
     };
     Some(Violation {
@@ -78,7 +85,16 @@ fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violat
         remedy: Some(remedy),
         policy,
         is_warning: !is_error(problem),
+        is_lack: false,
     })
+}
+
+/// An unknown field can give what its own message lacks. A check can report the lack at that message, or at one of its fields.
+fn can_resolve(problem: &StructProblem, violation: &Violation) -> bool {
+    let holder = parent(&problem.path);
+    problem.fault == StructFault::UnknownField
+        && violation.is_lack
+        && (holder == parent(&violation.path) || holder == violation.path)
 }
 
 fn is_error(problem: &StructProblem) -> bool {

@@ -18,6 +18,8 @@ pub struct Violation {
     pub(super) remedy: Option<&'static str>,
     pub(super) policy: Option<Policy>,
     pub(super) is_warning: bool,
+    /// Whether a further field, which a newer Envoy can have, can resolve it.
+    pub(super) is_lack: bool,
 }
 
 impl Violation {

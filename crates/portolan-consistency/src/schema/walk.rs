@@ -413,6 +413,7 @@ impl Walk<'_> {
         if let Some(violation) = self.found.get_mut(found) {
             violation.remedy = Some(problem.remedy);
             violation.is_warning = problem.is_warning;
+            violation.is_lack = problem.is_lack;
             self.warnings = self
                 .warnings
                 .map(|count| count + usize::from(problem.is_warning));
@@ -442,6 +443,7 @@ impl Walk<'_> {
                 remedy: None,
                 policy,
                 is_warning: false,
+                is_lack: rule == Rule::OneofRequired,
             });
         }
     }

@@ -387,6 +387,18 @@ fn a_repeated_api_key_is_named_by_its_position() {
 }
 
 #[test]
+fn only_a_health_check_that_passes_requests_on_has_a_cache() {
+    let found = |passes: bool| {
+        let fields = format!("pass_through_mode {{ value: {passes} }} cache_time {{ seconds: 1 }}");
+        http(&format!(
+            r#"http_filters {{ name: "f" typed_config {{ [@ext.filters.http.health_check.v3.HealthCheck] {{ {fields} }} }} }} {ROUTER}"#
+        ))
+    };
+    assert!(found(false)[0].ends_with("cache_time: needs pass_through_mode"));
+    assert_eq!(found(true), [""; 0]);
+}
+
+#[test]
 fn a_command_of_an_extension_gets_a_warning_only_outside_of_it() {
     let mutation = r#"append { header { key: "x-item" value: "%REQUEST_BODY(item)%" } }"#;
     for (config, warnings) in [

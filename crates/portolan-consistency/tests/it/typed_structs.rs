@@ -5,7 +5,7 @@ use std::sync::Arc;
 use portolan_consistency::schema::Validator;
 use portolan_consistency::{Checker, Checks, FindingKind, Policy, Report};
 use portolan_core::Resource;
-use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
+use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE};
 
 use crate::world::{resource, snapshot};
 
@@ -126,4 +126,94 @@ fn a_reference_in_a_typed_struct_counts_as_a_use() {
         resource(&CLUSTER, "web", ""),
     ]);
     assert_eq!(brief(&checker.check(&unused)), ["info unreferenced "]);
+}
+
+fn typed_struct(type_url: &str, entries: &[(&str, &str)]) -> String {
+    let value = fields(entries);
+    format!(
+        r#"[type.googleapis.com/xds.type.v3.TypedStruct] {{ type_url: "{type_url}" value {{ {value} }} }}"#
+    )
+}
+
+/// The severity and the last step of the path of each finding about fields.
+fn about_fields(own: Resource) -> Vec<String> {
+    let mut lines = Vec::new();
+    for finding in checks().check(&snapshot([own])).findings() {
+        if matches!(finding.kind(), FindingKind::Structure | FindingKind::Schema) {
+            let field = finding.path().rsplit('.').next().unwrap();
+            lines.push(format!("{} {field}", finding.severity()));
+        }
+    }
+    lines
+}
+
+fn of_extension(message: &str, entries: &[(&str, &str)]) -> Vec<String> {
+    let config = typed_struct(&format!("@ext.{message}"), entries);
+    let text = format!("typed_config {{ {config} }}");
+    about_fields(resource(&EXTENSION_CONFIG, "f", &text))
+}
+
+const NEWER: (&str, &str) = ("newer", "bool_value: true");
+
+#[test]
+fn an_unknown_field_excuses_only_a_lack_of_its_own_message() {
+    let text = r#"string_value: "a""#;
+    let credential = object(&[("key", text), ("client", text)]);
+    let twice = format!("list_value {{ values {{ {credential} }} values {{ {credential} }} }}");
+    assert_eq!(
+        of_extension(
+            "filters.http.api_key_auth.v3.ApiKeyAuth",
+            &[("credentials", &twice), NEWER]
+        ),
+        ["error key", "warning newer"]
+    );
+    let tls = "transport_sockets.tls.v3.DownstreamTlsContext";
+    assert_eq!(
+        of_extension(tls, &[("common_tls_context", &object(&[NEWER]))]),
+        ["warning newer", "warning common_tls_context"]
+    );
+    assert_eq!(
+        of_extension(
+            "filters.http.lua.v3.Lua",
+            &[("default_source_code", &object(&[])), NEWER]
+        ),
+        ["error specifier", "warning newer"]
+    );
+}
+
+#[test]
+fn both_names_of_a_field_and_an_unknown_type_are_warnings() {
+    let time = r#"string_value: "1s""#;
+    let report = of_proxy(&[WEB, ("idle_timeout", time), ("idleTimeout", time)]);
+    assert_eq!(brief(&report), ["warning structure tcp_proxy.idle_timeout"]);
+    let private = object(&[("@type", r#"string_value: "type.googleapis.com/acme.Log""#)]);
+    let log = object(&[("typed_config", &private)]);
+    assert_eq!(
+        brief(&of_proxy(&[WEB, ("access_log", &log)])),
+        ["warning structure tcp_proxy.access_log[0].@type"]
+    );
+}
+
+#[test]
+fn a_wrapper_inside_a_typed_struct_is_an_error_unless_envoy_can_skip_it() {
+    let wrapper = "type.googleapis.com/envoy.config.route.v3.FilterConfig";
+    let of_route = |config: &str| {
+        let text = format!(r#"typed_per_filter_config {{ key: "f" value {{ {config} }} }}"#);
+        about_fields(resource(&ROUTE, "routes", &text))
+    };
+    for (inner, error) in [
+        (wrapper, "error filter_config"),
+        (
+            "type.googleapis.com/xds.type.v3.TypedStruct",
+            "error typed_struct",
+        ),
+    ] {
+        let config = typed_struct(inner, &[]);
+        let wrapped =
+            |flag: &str| of_route(&format!("[{wrapper}] {{ {flag} config {{ {config} }} }}"));
+        assert_eq!(of_route(&config), [error]);
+        assert_eq!(wrapped(""), [error]);
+        assert_eq!(wrapped("is_optional: true"), [""; 0]);
+        assert_eq!(wrapped("disabled: true"), [""; 0]);
+    }
 }

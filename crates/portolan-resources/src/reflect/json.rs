@@ -53,6 +53,13 @@ impl JsonEncoder {
             if is_null(value) && (field.is_repeated || !has_well_known(field, "Value")) {
                 continue;
             }
+            if encoded
+                .iter()
+                .any(|(other, _)| other.number == field.number)
+            {
+                self.report(&child(path, &field.name), StructFault::BothNames);
+                unread.fields.insert(key.clone(), value.clone());
+            }
             let is_rival = |other: &Field| {
                 field.oneof.is_some() && other.oneof == field.oneof && other.number != field.number
             };
@@ -227,6 +234,7 @@ impl JsonEncoder {
             return Err(StructFault::Invalid("must be an object with `@type`"));
         };
         let Some(message) = message_type(type_url) else {
+            self.report(&child(path, "@type"), StructFault::UnknownType);
             // As in a file, a private type stays JSON.
             let mut content = json.clone();
             content.fields.remove("@type");

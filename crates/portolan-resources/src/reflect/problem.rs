@@ -20,6 +20,10 @@ pub enum StructFault {
     UnknownField,
     /// The enum has no such name. A newer Envoy can have it.
     UnknownValue,
+    /// The schema has no message with this `@type`. Envoy rejects the resource, unless its build has the message.
+    UnknownType,
+    /// The field is set under both of its names. Envoy takes either value, by chance.
+    BothNames,
     /// Envoy rejects the value, which does not meet this requirement.
     Invalid(&'static str),
 }

@@ -41,6 +41,18 @@ pub const TWO_TYPES: [(&str, &str, &str); 12] = [
 const TYPED_STRUCTS: [&str; 2] = ["xds.type.v3.TypedStruct", "udpa.type.v1.TypedStruct"];
 const ROUTE_WRAPPER: &str = "envoy.config.route.v3.FilterConfig";
 
+/// The messages that have a filter, which Envoy finds only by its type. The boolean fields with these numbers make Envoy accept a
+/// type without a filter: `is_optional`, and for a route also `disabled`.
+const FILTER_HOLDERS: [(&str, &[u32]); 4] = [
+    (ROUTE_WRAPPER, &[2, 3]),
+    ("envoy.config.listener.v3.Filter", &[]),
+    ("envoy.config.listener.v3.ListenerFilter", &[]),
+    (
+        "envoy.extensions.filters.network.http_connection_manager.v3.HttpFilter",
+        &[6],
+    ),
+];
+
 /// A message without the `TypedStruct`s of known types.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -122,6 +134,7 @@ impl Converter {
             let count = counts.entry(number).or_default();
             let element = Element {
                 number,
+                siblings: bytes,
                 position: *count,
                 content: value.bytes().unwrap_or_default(),
             };
@@ -182,11 +195,14 @@ impl Converter {
         } else {
             Slot::Data
         };
-        let any = self.any(Any::decode(element.content).ok()?, slot, &own_path)?;
+        let needs_filter =
+            name == "typed_per_filter_config" || needs_filter(message, element.siblings);
+        let any = Any::decode(element.content).ok()?;
+        let any = self.any(any, slot, needs_filter, &own_path)?;
         Some(any.encode_to_vec())
     }
 
-    fn any(&mut self, any: Any, slot: Slot, path: &str) -> Option<Any> {
+    fn any(&mut self, any: Any, slot: Slot, needs_filter: bool, path: &str) -> Option<Any> {
         if !TYPED_STRUCTS.contains(&full_name(&any.type_url)) {
             let message = message_type(&any.type_url)?;
             let path = child(path, &message.path_step());
@@ -199,9 +215,12 @@ impl Converter {
         let written = TypedStruct::decode(any.value.clone()).ok()?;
         let message = type_in(slot, full_name(&written.type_url))?;
         let path = child(path, &message.path_step());
-        if message.name == ROUTE_WRAPPER {
-            let fault = StructFault::Invalid("must have its own @type, and not be a TypedStruct");
-            self.encoder.report(&path, fault);
+        // Envoy unwraps one `TypedStruct`, and then looks for a filter with that type.
+        if message.name == ROUTE_WRAPPER || TYPED_STRUCTS.contains(&message.name.as_str()) {
+            if needs_filter {
+                let says = "must have its own @type, and not be inside a TypedStruct";
+                self.encoder.report(&path, StructFault::Invalid(says));
+            }
             return Some(any);
         }
         let json = written.value.unwrap_or_default();
@@ -218,6 +237,8 @@ impl Converter {
 /// One occurrence of a field.
 struct Element<'a> {
     number: u32,
+    /// The whole message that has the field.
+    siblings: &'a [u8],
     /// Among those with this number.
     position: usize,
     /// Empty for a number.
@@ -236,6 +257,17 @@ fn type_in(slot: Slot, name: &str) -> Option<&'static MessageType> {
     } else {
         message_type(&format!("{package}.{of_filter}"))
     }
+}
+
+/// Whether Envoy rejects this message if no filter has the type of its configuration.
+fn needs_filter(message: &MessageType, bytes: &[u8]) -> bool {
+    let Some((_, excuses)) = FILTER_HOLDERS.iter().find(|own| own.0 == message.name) else {
+        return false;
+    };
+    let mut fields = protobuf::fields(bytes).map_while(Result::ok);
+    !fields.any(|(number, value)| {
+        excuses.contains(&number) && matches!(value, protobuf::Value::Varint(1..))
+    })
 }
 
 fn may_have_typed_struct(bytes: &[u8]) -> bool {

@@ -35,7 +35,7 @@ pub(super) fn addresses(assignment: Body<'_>, path: &str, reporter: &mut Reporte
             {
                 Some(address) => ip(address, &format!("{}.address", place()), reporter),
                 None if endpoint.has(ENDPOINT_NAME) => {}
-                None => reporter.envoy(
+                None => reporter.lack(
                     format!("{}.address", place()),
                     "must be set",
                     "set the address",

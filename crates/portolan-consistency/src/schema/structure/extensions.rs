@@ -166,7 +166,7 @@ fn require(
             reporter.envoy(config.0, says, remedy);
         }
     } else if !discovery.is_some_and(|field| extension.has(field)) {
-        reporter.envoy(
+        reporter.lack(
             config.0,
             "must be set, since Envoy finds an extension by its type and not by its name",
             "add typed_config with the @type of the extension, even if it has no settings",

@@ -167,6 +167,7 @@ const CHECKS: &[(&str, Check)] = &[
         "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute",
         services::api_keys,
     ),
+    (services::HEALTH_CHECK, services::health_check),
     (services::ACCESS_LOG, services::transport_version),
     (services::API_SOURCE, services::transport_version),
     (services::HTTP_AUTHZ, services::transport_version),

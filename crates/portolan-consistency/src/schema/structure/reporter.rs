@@ -25,6 +25,8 @@ pub(in crate::schema) struct Problem {
     pub(in crate::schema) says: String,
     pub(in crate::schema) remedy: &'static str,
     pub(in crate::schema) is_warning: bool,
+    /// Whether a further field, which a newer Envoy can have, can resolve the problem.
+    pub(in crate::schema) is_lack: bool,
 }
 
 impl Reporter<'_> {
@@ -38,6 +40,23 @@ impl Reporter<'_> {
         self.report(Rule::Structure, path.into(), says.into(), remedy);
     }
 
+    /// As [`envoy`](Self::envoy), for a message that has none of the fields that can give something.
+    pub(super) fn lack(
+        &mut self,
+        path: impl Into<String>,
+        says: impl Into<String>,
+        remedy: &'static str,
+    ) {
+        (self.report)(Problem {
+            rule: Rule::Structure,
+            path: path.into(),
+            says: says.into(),
+            remedy,
+            is_warning: false,
+            is_lack: true,
+        });
+    }
+
     /// Reports a problem whose effect depends on the proxy's bootstrap or version, or on the date.
     pub(super) fn warn(&mut self, path: &str, says: String, remedy: &'static str) {
         (self.report)(Problem {
@@ -46,6 +65,7 @@ impl Reporter<'_> {
             says,
             remedy,
             is_warning: true,
+            is_lack: false,
         });
     }
 
@@ -66,6 +86,7 @@ impl Reporter<'_> {
             says,
             remedy,
             is_warning: false,
+            is_lack: false,
         });
     }
 }

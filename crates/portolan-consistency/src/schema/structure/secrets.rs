@@ -30,7 +30,7 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
         && !secret.has(PRIVATE_KEY)
         && !secret.has(PRIVATE_KEY_PROVIDER)
     {
-        reporter.envoy(
+        reporter.lack(
             PRIVATE_KEY.0,
             "must be set",
             "set the key of the certificate",

@@ -1,4 +1,4 @@
-//! The filters that call a service or check a credential.
+//! The filters that call a service, answer for one, or check a credential.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,10 @@ pub(super) const CREDENTIALS: Field = Field("credentials", 1);
 pub(super) const KEY: Field = Field("key", 1);
 pub(super) const HTTP_SERVICE: Field = Field("http_service", 3);
 pub(super) const GRPC_SERVICES: Field = Field("grpc_services", 4);
+pub(super) const PASS_THROUGH: Field = Field("pass_through_mode", 1);
+pub(super) const CACHE_TIME: Field = Field("cache_time", 3);
 
+pub(super) const HEALTH_CHECK: &str = "envoy.extensions.filters.http.health_check.v3.HealthCheck";
 pub(super) const HTTP_AUTHZ: &str = "envoy.extensions.filters.http.ext_authz.v3.ExtAuthz";
 pub(super) const NETWORK_AUTHZ: &str = "envoy.extensions.filters.network.ext_authz.v3.ExtAuthz";
 pub(super) const RATE_LIMIT: &str = "envoy.config.ratelimit.v3.RateLimitServiceConfig";
@@ -56,5 +59,15 @@ pub(super) fn api_keys(config: Body<'_>, reporter: &mut Reporter<'_>) {
                 "give each client a key of its own",
             );
         }
+    }
+}
+
+pub(super) fn health_check(config: Body<'_>, reporter: &mut Reporter<'_>) {
+    // Envoy compares whole milliseconds.
+    let caches = config
+        .duration(CACHE_TIME)
+        .is_some_and(|nanos| nanos >= 1_000_000);
+    if caches && config.wrapped(PASS_THROUGH) == Some(0) {
+        reporter.envoy(CACHE_TIME.0, "needs pass_through_mode", "remove it");
     }
 }

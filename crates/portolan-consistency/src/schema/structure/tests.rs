@@ -463,6 +463,7 @@ fn of_services() -> Vec<(&'static str, Vec<Field>)> {
             "envoy.extensions.filters.http.api_key_auth.v3.Credential",
             vec![KEY],
         ),
+        (HEALTH_CHECK, vec![PASS_THROUGH, CACHE_TIME]),
         (HTTP_AUTHZ, vec![HTTP_SERVICE]),
         (API_SOURCE, vec![GRPC_SERVICES]),
         (

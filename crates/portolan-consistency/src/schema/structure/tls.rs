@@ -33,7 +33,7 @@ pub(super) fn downstream(context: Body<'_>, reporter: &mut Reporter<'_>) {
         .into_iter()
         .chain(OTHER_CERTIFICATES);
     if !sources.any(|field| common.has(field)) {
-        reporter.envoy(
+        reporter.lack(
             "common_tls_context",
             "has no certificate, which a server needs",
             "set tls_certificates or tls_certificate_sds_secret_configs",
@@ -62,7 +62,7 @@ pub(super) fn common(context: Body<'_>, reporter: &mut Reporter<'_>) {
     };
     let has = |fields: &[Field]| fields.iter().any(|field| validation.has(*field));
     if has(&NAMES) && !has(&AUTHORITIES) {
-        reporter.envoy(
+        reporter.lack(
             "validation_context.trusted_ca",
             "must be set, since names in unverified certificates prove nothing",
             "set the authorities that sign the certificates of peers",
