@@ -3,6 +3,7 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
+use crate::evaluate::inputs::FilterInputs;
 use crate::model::FieldPlace;
 use crate::model::filter_use::FilterUse;
 use crate::model::unmodelled::UnmodelledFields;
@@ -65,6 +66,8 @@ pub struct Explanation {
     /// The route's other settings, such as timeouts. Only `plan` computes them.
     #[serde(skip)]
     pub(crate) settings: UnmodelledFields,
+    #[serde(skip)]
+    pub(crate) inputs: FilterInputs,
 }
 
 /// The end of a request's way. Its `Display` output is the name in JSON, such as `no_route`.
@@ -121,6 +124,7 @@ impl Explanation {
             is_denied: false,
             missing_share: 0.0,
             settings: UnmodelledFields::default(),
+            inputs: FilterInputs::default(),
         }
     }
 

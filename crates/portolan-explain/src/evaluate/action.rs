@@ -12,12 +12,14 @@ use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
 use prost::Message as _;
 
 use super::filters::{Alternative, Passage};
+use super::inputs::Part;
 use super::routing::{Routed, weighted};
 use super::settings;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
 use crate::model::regex;
 use crate::model::rule::uri_template;
+use crate::model::sight::mentions_names;
 use crate::model::text::TextTest;
 use crate::request::split_port;
 
@@ -29,6 +31,15 @@ impl Way<'_> {
         self.out.route = named(&route.name);
         if self.detail == Detail::Settings {
             self.out.settings = settings::of(routed);
+            let conditions = route.r#match.as_ref().map(|own| own.encode_to_vec());
+            let levels = [
+                route.encode_to_vec(),
+                host.encode_to_vec(),
+                table.encode_to_vec(),
+            ];
+            let inputs = &mut self.out.inputs;
+            inputs.add_name(Part::Route, &route.name, &conditions);
+            inputs.route_reads_names = levels.iter().any(|level| mentions_names(level));
         }
         if [
             &route.route_specifiers,

@@ -1,6 +1,6 @@
 //! The way of a request through the HTTP filters.
 
-use super::way::Way;
+use super::way::{Detail, Way};
 use crate::RequestOutcome;
 use crate::model::digest;
 use crate::model::filter_use::{EarlierFilters, FilterUse, Role};
@@ -54,6 +54,14 @@ impl Way<'_> {
             }
             self.out.http_filters.push(used);
         }
+        if self.detail == Detail::Settings {
+            self.out.inputs.spelling = Some(digest(&(&request.authority, &request.path)));
+            for filter in &manager.upgrade_filters {
+                self.budget.spend(100 * alternatives.len());
+                let used = self.use_of(filter, request, alternatives);
+                self.out.inputs.upgrade_filters.push(used);
+            }
+        }
         self.list_filters();
         passage
     }
@@ -74,6 +82,7 @@ impl Way<'_> {
         for Alternative { cluster, levels } in alternatives {
             let own = filter.use_for(levels, request, self.budget);
             combined.role = combined.role.max(own.role);
+            combined.sight = combined.sight.max(own.sight);
             overrides.push((cluster, own.overrides));
             if !own.is_active() {
                 unguarded.push(cluster);

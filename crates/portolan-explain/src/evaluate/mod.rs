@@ -4,6 +4,7 @@ mod action;
 mod arrival;
 mod clusters;
 mod filters;
+pub(crate) mod inputs;
 mod routing;
 mod settings;
 mod way;

@@ -7,6 +7,7 @@ use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
 use portolan_types::envoy::config::route::v3::{Route, RouteAction};
 
 use super::filters::{Alternative, Passage};
+use super::inputs::Part;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
 use crate::model::intake::{EarlyEnd, Prepared, is_grpc};
@@ -98,6 +99,11 @@ impl<'a> Way<'a> {
         };
         let host = &table.hosts[at];
         self.out.virtual_host = named(&host.name);
+        if self.detail == Detail::Settings {
+            self.out
+                .inputs
+                .add_name(Part::Host, &host.name, &host.domains);
+        }
         self.step("virtual host", &host.name, Some(&host.place));
         if host.config.require_tls() != TlsRequirementType::None && request.scheme != "https" {
             if host.config.require_tls() == TlsRequirementType::ExternalOnly {

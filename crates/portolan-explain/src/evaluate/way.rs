@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::mem::take;
 
+use prost::Message as _;
+
+use super::inputs::Part;
 use super::{Arrival, Evaluator, ListenerChoice};
 use crate::budget::Budget;
 use crate::explanation::WayStep;
@@ -225,6 +228,15 @@ impl<'a> Way<'a> {
     fn enter(&mut self, listener: &ListenerModel, chain: &'a ListenerChain) {
         self.out.filter_chain = named(&chain.config.name);
         self.step("filter chain", chain.title(), Some(&chain.place));
+        if self.detail == Detail::Settings {
+            let inputs = &mut self.out.inputs;
+            inputs.add_name(Part::Listener, &listener.place.name, &listener.addresses);
+            inputs.add_name(
+                Part::Chain,
+                &chain.config.name,
+                &chain.matcher.encode_to_vec(),
+            );
+        }
         let content = chain.content(&self.evaluator.snapshot);
         self.out.connection_filters = [&listener.filters[..], &content.filters].concat();
         let names: Vec<_> = self

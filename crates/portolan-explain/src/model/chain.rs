@@ -16,6 +16,7 @@ use super::filter_use::{EarlierFilters, FilterUse, MetadataReach, Role};
 use super::filter_work::work_of_network_filter;
 use super::filters::discovered;
 use super::manager::ManagerModel;
+use super::sight::Sight;
 use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type, private_type};
 
@@ -159,6 +160,7 @@ impl ListenerChain {
             let (role, switch) = work_of_network_filter(&config);
             let mut used = FilterUse {
                 role,
+                sight: Sight::new(&config, is_known),
                 ..FilterUse::of_connection(name, digest(&(&config, source)))
             };
             if let Some(switch) = &switch {

@@ -9,6 +9,7 @@ use portolan_types::envoy::r#type::matcher::v3::MetadataMatcher;
 use portolan_types::envoy::r#type::matcher::v3::value_matcher::MatchPattern;
 use prost::Message as _;
 
+use super::sight::Sight;
 use super::{digest, extension_type};
 
 /// The packages of the known filters whose configuration names the namespace that they write to.
@@ -19,6 +20,7 @@ const WRITE_ANYWHERE: [&str; 3] = ["header_to_metadata", "ratelimit", "set_metad
 pub(crate) struct FilterUse {
     pub(crate) name: String,
     pub(crate) role: Role,
+    pub(crate) sight: Sight,
     /// The digest of the filter's own configuration, without its name.
     pub(crate) config: u64,
     /// The digest of its configurations in the route, the virtual host and the route configuration.
@@ -67,6 +69,7 @@ impl FilterUse {
         Self {
             name: name.to_owned(),
             role: Role::Guards,
+            sight: Sight::Nothing,
             config,
             overrides: 0,
             condition: None,
@@ -132,6 +135,7 @@ impl EarlierFilters {
 
     /// Makes a filter depend on the earlier filters that can set its switch. Without any, the filter is idle.
     pub(crate) fn apply(&self, switch: &MetadataSwitch, filter: &mut FilterUse) {
+        filter.sight = Sight::Names;
         let mut writers = Vec::new();
         for (reach, inputs) in &self.0 {
             if reach.includes(&switch.namespace) {

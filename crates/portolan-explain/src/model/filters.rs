@@ -21,6 +21,7 @@ use super::filter_work::FilterWork;
 use super::health_check::HealthAnswer;
 use super::intake::Prepared;
 use super::rule::Clause;
+use super::sight::Sight;
 use super::{digest, extension_type, http_type, private_type};
 use crate::budget::Budget;
 
@@ -83,6 +84,7 @@ pub(crate) struct ChainedFilter {
     pub(crate) config: u64,
     pub(crate) work: FilterWork,
     pub(crate) reach: MetadataReach,
+    sight: Sight,
     pub(crate) health_answer: Option<HealthAnswer>,
 }
 
@@ -128,6 +130,7 @@ impl ChainedFilter {
             config: digest(&(&config, source, filter.disabled, filter.is_optional)),
             work: FilterWork::new(&config),
             reach: MetadataReach::new(&config, keeps_the_route),
+            sight: Sight::new(&config, keeps_the_route),
             health_answer: HealthAnswer::new(&config),
         }
     }
@@ -156,9 +159,15 @@ impl ChainedFilter {
         } else {
             self.work.role(of_route.as_ref(), request, budget)
         };
+        let mut sight = self.sight;
+        // Some filters merge the configurations of all levels.
+        for config in own.iter().filter_map(|entry| configuration_in(entry)) {
+            sight = sight.max(Sight::new(&config, self.keeps_the_route));
+        }
         FilterUse {
             name: self.name.clone(),
             role,
+            sight,
             config: self.config,
             overrides: digest(&own),
             condition: self.work.partial_share(),

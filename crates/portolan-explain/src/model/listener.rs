@@ -16,6 +16,7 @@ use prost::Message as _;
 use super::chain::ListenerChain;
 use super::filter_use::FilterUse;
 use super::filters::discovered;
+use super::sight::Sight;
 use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type};
 use crate::HttpRequest;
@@ -166,8 +167,11 @@ impl ListenerModel {
             from_ecds,
             earlier_inspectors,
         );
-        self.filters
-            .push(FilterUse::of_connection(&filter.name, digest(&config)));
+        let mut used = FilterUse::of_connection(&filter.name, digest(&config));
+        if !KEEP_THE_CHAIN.contains(&package) {
+            used.sight = Sight::Names;
+        }
+        self.filters.push(used);
     }
 
     fn add_original_dst(&mut self) {

@@ -15,6 +15,8 @@ pub(crate) struct ManagerModel {
     pub(crate) intake: IntakeRules,
     /// Without the router.
     pub(crate) filters: Vec<ChainedFilter>,
+    /// Those of all kinds of upgrades, without the routers.
+    pub(crate) upgrade_filters: Vec<ChainedFilter>,
     pub(crate) routes: RouteSource,
     pub(crate) maps_replies: bool,
     pub(crate) doubt: Option<&'static str>,
@@ -38,6 +40,11 @@ impl ManagerModel {
             .map(|filter| ChainedFilter::new(filter, snapshot))
             .collect();
         let has_router = filters.pop_if(|filter| filter.is_router).is_some();
+        let mut upgrade_filters = Vec::new();
+        for filter in config.upgrade_configs.iter().flat_map(|own| &own.filters) {
+            upgrade_filters.push(ChainedFilter::new(filter, snapshot));
+        }
+        upgrade_filters.retain(|filter| !filter.is_router);
         let doubts = [
             (!has_router, "the last HTTP filter is not the router"),
             (
@@ -64,6 +71,7 @@ impl ManagerModel {
         Self {
             intake: IntakeRules::new(&config),
             filters,
+            upgrade_filters,
             maps_replies: config
                 .local_reply_config
                 .is_some_and(|replies| !replies.mappers.is_empty()),

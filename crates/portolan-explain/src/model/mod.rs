@@ -12,6 +12,7 @@ pub(crate) mod path;
 pub(crate) mod regex;
 pub(crate) mod rule;
 pub(crate) mod scopes;
+pub(crate) mod sight;
 pub(crate) mod table;
 pub(crate) mod text;
 pub(crate) mod unmodelled;

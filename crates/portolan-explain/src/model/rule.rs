@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use portolan_core::REDACTED;
 use portolan_types::envoy::config::core::v3::TypedExtensionConfig;
 use portolan_types::envoy::config::route::v3::header_matcher::HeaderMatchSpecifier;
 use portolan_types::envoy::config::route::v3::query_parameter_matcher::QueryParameterMatchSpecifier;
@@ -12,6 +13,7 @@ use prost::Message;
 use super::regex::{Re2, of_template};
 use super::text::{Anchor, TextTest};
 use crate::budget::Budget;
+use crate::redact::is_credential;
 
 #[derive(Debug, Default)]
 pub(crate) struct RouteRule {
@@ -238,13 +240,25 @@ impl fmt::Display for Clause {
             Subject::Query(name) => write!(f, "the parameter {name}")?,
             Subject::Cookie(name) => write!(f, "the cookie {name}")?,
         }
+        let is_secret = match &self.subject {
+            Subject::Path | Subject::PathWithParameters => false,
+            Subject::Header(name) | Subject::Query(name) | Subject::Cookie(name) => {
+                is_credential(name)
+            }
+        };
+        let test = match &self.test {
+            TextTest::Literal { .. } | TextTest::Regex(_) if is_secret => {
+                format!("matches {REDACTED}")
+            }
+            test => test.to_string(),
+        };
         match (self.is_inverted, &self.test, self.if_missing) {
-            (false, test, _) => write!(f, " {test}"),
+            (false, ..) => write!(f, " {test}"),
             (true, TextTest::Any, _) => f.write_str(" is missing"),
-            (true, test, IfMissing::ClauseFails) => {
+            (true, _, IfMissing::ClauseFails) => {
                 write!(f, " is present, with no value that {test}")
             }
-            (true, test, _) => write!(f, " has no value that {test}"),
+            (true, ..) => write!(f, " has no value that {test}"),
         }
     }
 }

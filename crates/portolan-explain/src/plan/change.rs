@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::filters::FilterLists;
+use super::inputs::change_of_inputs;
 use crate::RequestOutcome::{Forward, NoListener, NoRoute, Rejected, Unknown};
 use crate::redact::RequestKeys;
 use crate::{Explanation, HttpRequest};
@@ -47,7 +48,7 @@ pub enum RequestChangeKind {
     Rewrite,
     /// A further filter applies.
     FilterAdded,
-    /// The order or the configuration of the filters differs, also of those that are not active.
+    /// The order or the configuration of the filters differs, also of those that are not active, or a setting that they can read.
     FilterConfig,
     /// The same clusters have other shares.
     Weights,
@@ -69,33 +70,44 @@ impl RequestChange {
         let filters = FilterLists::new(old, new);
         let unknown = || (RequestChangeKind::Unknown, format!("{old} → {new}"));
         let mut is_incidental = false;
-        let (kind, summary) = match (old.outcome, new.outcome) {
+        let mut found = match (old.outcome, new.outcome) {
             (Unknown, Unknown) if !is_suspect && old.reason == new.reason => return None,
             (Unknown, Unknown) if old.reason == new.reason => {
-                (RequestChangeKind::Unknown, new.to_string())
+                Some((RequestChangeKind::Unknown, new.to_string()))
             }
-            (Unknown, _) | (_, Unknown) => unknown(),
+            (Unknown, _) | (_, Unknown) => Some(unknown()),
             _ => match (difference(old, new, &filters), filters.edit_of_any()) {
                 // The edit is worse than other weights or settings, and must not hide behind them.
                 (Some((kind, summary)), Some(edit))
                     if kind > RequestChangeKind::FilterConfig && is_served(old) =>
                 {
                     let summary = format!("{summary}, and with {edit}");
-                    (RequestChangeKind::FilterConfig, summary)
+                    Some((RequestChangeKind::FilterConfig, summary))
                 }
-                (Some(found), _) => found,
+                (Some(found), _) => Some(found),
                 // Only one side has a doubt.
-                (None, _) if is_suspect && before.outcome != after.outcome => unknown(),
+                (None, _) if is_suspect && before.outcome != after.outcome => Some(unknown()),
                 (None, Some(edit)) => {
                     is_incidental = true;
-                    (
+                    Some((
                         RequestChangeKind::FilterConfig,
                         format!("{new}, with {edit}"),
-                    )
+                    ))
                 }
-                (None, None) => return None,
+                (None, None) => None,
             },
         };
+        if let Some(input) = change_of_inputs([old, new], &filters) {
+            // A script can give a route to a request without one, so a change that cannot be judged counts there too.
+            let stays_unserved = !is_served(new) && input.kind == RequestChangeKind::Unknown;
+            let is_worse = is_incidental || found.as_ref().is_none_or(|own| input.kind < own.0);
+            if is_worse && (is_served(old) || stays_unserved) {
+                let way = found.map_or_else(|| new.to_string(), |(_, summary)| summary);
+                found = Some((input.kind, format!("{way}, and {}", input.clause)));
+                is_incidental = false;
+            }
+        }
+        let (kind, summary) = found?;
         Some(Self {
             filter_edits: filters.edits(),
             is_incidental,

@@ -103,14 +103,18 @@ impl<'a> ImpactSearch<'a> {
             let [old, new] = chains.map(|found| found.map(|own| &own.chain.config));
             return self.probe([request.clone()], old != new);
         }
-        let surroundings = usable.map(|chain| {
+        // Filters can read these names. Only their difference counts, so that chains with the same routes share one comparison.
+        let names =
+            usable.map(|own| own.map(|own| (&own.listener.place.name, &own.chain.config.name)));
+        let surroundings = [0, 1].map(|at| {
             let ReachedChain {
                 listener, content, ..
-            } = chain?;
+            } = usable[at]?;
             let manager = manager(content)?;
             let of_manager = (
                 &manager.intake,
                 &manager.filters,
+                &manager.upgrade_filters,
                 manager.maps_replies,
                 manager.doubt,
             );
@@ -119,6 +123,7 @@ impl<'a> ImpactSearch<'a> {
                 &content.filters,
                 &content.unknown_filters,
                 of_manager,
+                names[at] == names[0],
             )))
         });
         self.compare_managers(request, managers, surroundings);

@@ -8,15 +8,20 @@ use crate::model::filter_use::{FilterUse, Role};
 pub(super) struct FilterLists {
     old: Vec<FilterUse>,
     new: Vec<FilterUse>,
+    /// The new names of the renamed ones.
+    renamed: Vec<String>,
 }
 
 impl FilterLists {
     pub(super) fn new(old: &Explanation, new: &Explanation) -> Self {
         let new: Vec<_> = new.all_filters().cloned().collect();
-        Self {
-            old: with_new_names(old.all_filters().cloned().collect(), &new),
-            new,
-        }
+        let mut old: Vec<_> = old.all_filters().cloned().collect();
+        let renamed = give_new_names(&mut old, &new);
+        Self { old, new, renamed }
+    }
+
+    pub(super) fn renamed(&self) -> &[String] {
+        &self.renamed
     }
 
     /// The names of the filters that guard less often than before. Istio gives several filters one name, so their number counts.
@@ -136,10 +141,12 @@ fn describe_edit(old: &[&FilterUse], new: &[&FilterUse]) -> Option<String> {
     None
 }
 
-/// Gives each renamed filter its new name. A filter is renamed if its name ends, and a new name has the same configuration.
-fn with_new_names(mut old: Vec<FilterUse>, new: &[FilterUse]) -> Vec<FilterUse> {
+/// Gives each renamed filter its new name, and returns these. A filter is renamed if its name ends, and a new name has the
+/// same configuration.
+fn give_new_names(old: &mut [FilterUse], new: &[FilterUse]) -> Vec<String> {
+    let mut renamed = Vec::new();
     for added in new {
-        if has_name(&old, &added.name) {
+        if has_name(old, &added.name) {
             continue;
         }
         let is_predecessor = |filter: &&mut FilterUse| {
@@ -148,9 +155,10 @@ fn with_new_names(mut old: Vec<FilterUse>, new: &[FilterUse]) -> Vec<FilterUse> 
         };
         if let Some(predecessor) = old.iter_mut().find(is_predecessor) {
             predecessor.name.clone_from(&added.name);
+            renamed.push(added.name.clone());
         }
     }
-    old
+    renamed
 }
 
 fn has_name(filters: &[FilterUse], name: &str) -> bool {

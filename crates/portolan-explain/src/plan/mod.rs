@@ -12,6 +12,7 @@ mod clusters;
 mod connections;
 mod filters;
 mod hosts;
+mod inputs;
 mod reach;
 mod routes;
 mod unmodelled;

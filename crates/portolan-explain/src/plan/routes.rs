@@ -37,7 +37,9 @@ type RoutePair = [usize; 2];
 
 impl ImpactSearch<'_> {
     pub(super) fn compare_hosts(&mut self, pair: &HostPair<'_>) {
-        let [old, new] = pair.hosts.map(|side| side.map(|host| &host.config));
+        let [old, new] = pair
+            .hosts
+            .map(|side| side.map(|host| (&host.name, &host.config)));
         let is_same_host = pair.is_same_above && old == new;
         let routes = pair
             .hosts
@@ -184,13 +186,16 @@ impl ImpactSearch<'_> {
             Some(change) => !change.is_incidental,
             None => false,
         };
+        // Another spelling can also miss the rule of a filter, so the paths of these rules need theirs.
+        let mut other_spellings = Vec::new();
+        if pair.reads_differently {
+            other_spellings.extend(requests.iter().flat_map(spellings));
+        }
         if !requests.iter().any(shows_effect) {
             requests.extend(variants(&first, routes));
         }
         self.probe(requests, true);
-        if pair.reads_differently {
-            self.probe(spellings(&first), false);
-        }
+        self.probe(other_spellings, false);
     }
 
     fn needs_other_method(&self, rule: &RouteRule) -> bool {

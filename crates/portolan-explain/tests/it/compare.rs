@@ -102,7 +102,9 @@ fn a_removed_cluster_loses_the_requests_of_an_unchanged_route() {
 #[test]
 fn a_change_behind_a_script_is_found_and_marked_as_uncertain() {
     let lua = [script("lua")];
-    let impact = compare(&shop(&lua, &[to("a", "/")]), &shop(&lua, &[to("b", "/")]));
+    let mut moved = to("a", "/");
+    moved["route"]["cluster"] = "b".into();
+    let impact = compare(&shop(&lua, &[to("a", "/")]), &shop(&lua, &[moved]));
     let expected = "forward to a → forward to b; not certain, because the filter lua can change the route; \
                     if you know that the way stays the same, add --harmless-filter lua";
     assert_eq!(impact.changes()[0].to_string(), expected);

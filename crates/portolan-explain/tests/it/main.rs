@@ -12,6 +12,7 @@ mod expectations;
 mod fixtures;
 mod guards;
 mod harmless;
+mod inputs;
 mod meshes;
 mod pieces;
 mod quiet;

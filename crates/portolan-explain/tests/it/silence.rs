@@ -274,3 +274,39 @@ fn an_example_request_has_no_key() {
         );
     }
 }
+
+#[test]
+fn a_plan_has_no_value_of_a_well_known_credential() {
+    for (list, name, is_shown) in [
+        ("headers", "Authorization", false),
+        ("headers", "x-api-key", false),
+        ("headers", "x-internal-token", false),
+        ("headers", "cookie", false),
+        ("query_parameters", "api_key", false),
+        ("query_parameters", "accessToken", false),
+        ("cookies", "JSESSIONID", false),
+        ("headers", "x-canary", true),
+        ("query_parameters", "keyword", true),
+    ] {
+        let matcher =
+            json!({"prefix": "/", list: [{"name": name, "string_match": {"exact": "madeUp"}}]});
+        let forward = route("r", matcher.clone());
+        let redirect = json!({"match": matcher, "redirect": {"host_redirect": "other"}});
+        let [old, new] = [forward, redirect].map(|own| Evaluator::new(&shop(&[], &[own])));
+        let impact = old.compare(&new);
+        let change = &impact.changes()[0];
+        let shown = format!("{change} {} {}", change.request(), json!(impact));
+        assert_eq!(shown.contains("madeUp"), is_shown, "{shown}");
+    }
+}
+
+#[test]
+fn the_values_of_a_field_with_both_of_its_names_are_compared() {
+    let side = |first: bool| {
+        let fields = json!({"failure_mode_allow": first, "failureModeAllow": !first});
+        let config = typed_struct("extensions.filters.http.ext_authz.v3.ExtAuthz", &fields);
+        behind(&[json!({"name": "f", "typed_config": config})])
+    };
+    assert!(report(&side(true), &side(false))[0].starts_with("filter_config"));
+    assert_eq!(explain(&side(true), "/").outcome(), RequestOutcome::Unknown);
+}

@@ -1,0 +1,55 @@
+//! The parts of a way that filters can read, and that no other part of an explanation compares.
+
+use std::hash::Hash;
+
+use crate::model::digest;
+use crate::model::filter_use::FilterUse;
+
+/// Only `plan` computes them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FilterInputs {
+    pub(crate) names: Vec<PartName>,
+    /// The digest of the authority and the path after normalization, and before the route's rewrite.
+    pub(crate) spelling: Option<u64>,
+    /// The filters that the same request meets if it asks for an upgrade.
+    pub(crate) upgrade_filters: Vec<FilterUse>,
+    /// Whether the route or its surroundings can put a name into a header, a path or a descriptor.
+    pub(crate) route_reads_names: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Listener,
+    Chain,
+    Host,
+    Route,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PartName {
+    pub(crate) part: Part,
+    pub(crate) name: u64,
+    /// The digest of the conditions that lead to the part. With the same conditions, another name is a rename.
+    pub(crate) conditions: u64,
+}
+
+impl FilterInputs {
+    pub(super) fn add_name(&mut self, part: Part, name: &str, conditions: &impl Hash) {
+        self.names.push(PartName {
+            part,
+            name: digest(&name),
+            conditions: digest(conditions),
+        });
+    }
+}
+
+impl Part {
+    pub(crate) fn title(self) -> &'static str {
+        match self {
+            Self::Listener => "the listener",
+            Self::Chain => "the filter chain",
+            Self::Host => "the virtual host",
+            Self::Route => "the route",
+        }
+    }
+}
