@@ -110,17 +110,17 @@ fn no_field_of_a_route_changes_silently() {
         |text: &str| json!({"direct_response": {"status": 403, "body": {"inline_string": text}}});
     let rewrite = |to: &str| json!({"route": {"cluster": "a", "regex_rewrite": {"pattern": {"regex": r"\pL"}, "substitution": to}}});
     let overridden = json!({"route": {"cluster": "a"}, "typed_per_filter_config": off});
-    for pair in [
-        [split("x"), split("y")],
-        [denied("x"), denied("y")],
-        [rewrite("x"), rewrite("y")],
-        [to("a", "/"), overridden],
+    for (pair, kind) in [
+        ([split("x"), split("y")], "settings"),
+        ([denied("x"), denied("y")], "settings"),
+        ([rewrite("x"), rewrite("y")], "settings"),
+        ([to("a", "/"), overridden], "filter_config"),
     ] {
         let [old, new] = pair.map(|mut route| {
             route["match"] = json!({"prefix": "/"});
             shop(&[], &[route])
         });
-        assert_eq!(report(&old, &new), "settings");
+        assert_eq!(report(&old, &new), kind);
     }
     let method = json!({"name": ":method", "string_match": {"exact": "PROPFIND"}});
     for matcher in [
