@@ -199,8 +199,8 @@ impl Admin {
     /// [`Serve::with_service`](portolan_server::transport::Serve::with_service).
     ///
     /// It shows the resources of all nodes, with their secrets redacted. The server's `Admission` does not apply, because a
-    /// call has no node. Admit clients with [`with_operators`](Self::with_operators) or [`with_token`](Self::with_token) instead.
-    /// By default, each client without a certificate can call it.
+    /// call has no node. By default, each client without a certificate can call it, and no other. So under mutual TLS, admit
+    /// clients with [`with_operators`](Self::with_operators). [`with_token`](Self::with_token) also requires a token of them.
     ///
     /// ```
     /// use portolan_admin::{Admin, Token};

@@ -1,6 +1,6 @@
 use portolan_core::internal::catch_panic;
 
-/// Runs external code and ignores its panic, because a cache has no log. The process's panic hook has already reported it.
+/// Runs external code and ignores its panic, which the process's panic hook has already reported.
 ///
 /// The caller must be able to continue as if the call had returned.
 pub(crate) fn contain(call: impl FnOnce()) {

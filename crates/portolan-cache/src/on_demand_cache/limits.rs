@@ -2,8 +2,9 @@ use std::time::Duration;
 
 /// The limits of an [`OnDemandCache`](super::OnDemandCache), since clients can request arbitrary names.
 ///
-/// If a name is not resolved in time, or exceeds a limit, the cache reports it as missing. It tries again later while a
-/// client is subscribed to the name.
+/// If a name is not resolved in time, or exceeds a limit, the cache logs a warning, and tries again later while a client is
+/// subscribed to the name. Until then, a previous result remains. A name without one is reported as missing, so after a restart
+/// a reconnecting client loses its resource. Choose limits within which all names of your fleet are resolved at once.
 #[derive(Clone, Copy, Debug)]
 pub struct OnDemandLimits {
     at_once: usize,
@@ -24,7 +25,7 @@ impl OnDemandLimits {
     /// Sets the maximum number of names that wait for a resolution, including running ones. Further names are reported
     /// as missing immediately. Default: 10,000.
     ///
-    /// A group can use as many of them as it leaves for the others, so it can use at most half.
+    /// A group can use as many of them as it leaves for the others, so one group, and thus one client, gets at most half.
     #[must_use]
     pub fn with_waiting(mut self, names: usize) -> Self {
         self.waiting = names;
@@ -41,6 +42,8 @@ impl OnDemandLimits {
 
     /// Sets the time after which a name is reported as missing if it is not resolved. Default: 4 s. This is less than
     /// the 5 s after which Envoy fails a request that waits for an on-demand cluster.
+    ///
+    /// The time in the queue counts, and a later result is discarded.
     #[must_use]
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;

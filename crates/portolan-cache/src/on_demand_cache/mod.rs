@@ -2,6 +2,7 @@
 
 mod cache;
 mod driver;
+mod failures;
 mod limits;
 mod names;
 mod queue;

@@ -71,6 +71,8 @@ impl Resolution {
     ///
     /// If the resolver has already found the name or its absence, that result remains until a later attempt succeeds. Only the codes
     /// `NOT_FOUND` and `PERMISSION_DENIED` replace it.
+    ///
+    /// Clients and the log get the text of the failure verbatim, so it must not contain a secret.
     pub fn failed(failure: ResourceFailure) -> Self {
         Self::of(Found::Failed(failure))
     }

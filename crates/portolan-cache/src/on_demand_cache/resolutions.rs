@@ -51,7 +51,7 @@ impl<K: GroupKey> Resolutions<K> {
         self.store.settle([(ticket, Some(resolution))], now);
     }
 
-    /// Marks a resolution as failed because of an error in the resolver. An earlier resource remains published.
+    /// Marks a resolution as failed because of an error in the resolver. An earlier result remains published.
     /// Otherwise, the name is reported as missing until the next attempt.
     #[doc(hidden)]
     pub fn fail(&self, ticket: Ticket, now: Duration) {

@@ -11,7 +11,7 @@ use portolan_core::{FailureCode, GroupKey};
 
 use super::{Key, Names, Stage, is_answer};
 use crate::on_demand_cache::queue::Queue;
-use crate::on_demand_cache::resolution::{Found, RequestedName, Resolution};
+use crate::on_demand_cache::resolution::{Found, RequestedName};
 use crate::on_demand_cache::step::Ticket;
 
 /// The names whose results may differ from their source.
@@ -98,30 +98,26 @@ impl<K: GroupKey> Names<K> {
         }
     }
 
-    /// The previous result of a name, if `resolution` is a failure that must not replace it.
-    pub(super) fn result_despite(
-        &mut self,
-        ticket: Ticket,
-        resolution: &Resolution,
-    ) -> Option<Found> {
-        let requested = self.tickets.get(&ticket)?;
-        let has_failed = match &resolution.found {
-            Found::Resource(resource) => !is_answer(requested, resource),
-            Found::Absent => false,
-            // These two codes are answers of the source: a client must lose a resource that was deleted or revoked.
-            Found::Failed(failure) => !matches!(
-                failure.code(),
-                FailureCode::NotFound | FailureCode::PermissionDenied
-            ),
-        };
-        if !has_failed {
-            return None;
-        }
+    /// The previous result of a name, if a failure must not replace it.
+    pub(super) fn previous_answer(&mut self, ticket: Ticket) -> Option<Found> {
         match &self.entry(ticket)?.shown {
             None => Some(Found::Absent),
             Some(resource) if resource.is_resource() => Some(Found::Resource(resource.clone())),
             // The name is pending, or its previous resolution has failed too.
             Some(_) => None,
         }
+    }
+}
+
+/// Whether the result of a resolver says nothing about the requested name.
+pub(super) fn has_failed<K>(requested: &RequestedName<K>, found: &Found) -> bool {
+    match found {
+        Found::Resource(resource) => !is_answer(requested, resource),
+        Found::Absent => false,
+        // These two codes are answers of the source: a client must lose a resource that was deleted or revoked.
+        Found::Failed(failure) => !matches!(
+            failure.code(),
+            FailureCode::NotFound | FailureCode::PermissionDenied
+        ),
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use portolan_core::{GroupKey, Name, Resource, ResourceFailure, TypeUrl};
 
-use self::again::Outdated;
+use self::again::{Outdated, has_failed};
+use super::failures::Failures;
 use super::limits::OnDemandLimits;
 use super::queue::Queue;
 use super::resolution::{Found, Keep, RequestedName, Resolution};
@@ -15,6 +16,8 @@ use super::step::{Step, Ticket};
 
 /// All names of a request have their timers at the same moment. After this many, the deadline is still due.
 const TIMERS_AT_ONCE: usize = 64;
+
+const WRONG_RESOURCE: &str = "the resource has neither the requested name nor this alias";
 
 /// A name of a type.
 type Key = (TypeUrl, Name);
@@ -35,6 +38,7 @@ pub(super) struct Names<K: GroupKey> {
     /// Results that are kept without a subscription, oldest first.
     idle: Queue,
     outdated: Outdated,
+    failures: Failures<K>,
     steps: VecDeque<Step<K>>,
     now: Duration,
 }
@@ -87,6 +91,7 @@ impl<K: GroupKey> Names<K> {
             timers: BTreeSet::new(),
             idle: Queue::default(),
             outdated: Outdated::default(),
+            failures: Failures::default(),
             steps: VecDeque::new(),
             now: Duration::ZERO,
         }
@@ -206,7 +211,18 @@ impl<K: GroupKey> Names<K> {
             return Vec::new();
         }
         let is_outdated = self.outdated.contains(ticket);
-        let changed = match self.result_despite(ticket, &resolution) {
+        let mut previous = None;
+        if let Some(requested) = self.tickets.get(&ticket)
+            && has_failed(requested, &resolution.found)
+        {
+            let (reason, error) = match &resolution.found {
+                Found::Failed(error) => ("the resolver returned an error", Some(error.to_string())),
+                _ => (WRONG_RESOURCE, None),
+            };
+            self.failures.add(reason, requested, error);
+            previous = self.previous_answer(ticket);
+        }
+        let changed = match previous {
             Some(found) => self.retry_later(ticket, found, resolution.keep),
             None => self.settle(ticket, resolution),
         };
@@ -219,7 +235,7 @@ impl<K: GroupKey> Names<K> {
     /// Marks a resolution as failed, unless it was cancelled.
     pub(super) fn fail(&mut self, ticket: Ticket) -> Vec<Key> {
         if self.is_running(ticket) {
-            self.fail_with(ticket, "the name could not be resolved")
+            self.fail_with(ticket, "the resolver panicked")
         } else {
             Vec::new()
         }
@@ -308,8 +324,13 @@ impl<K: GroupKey> Names<K> {
     pub(super) fn is_ready(&self) -> bool {
         !self.steps.is_empty()
             || !self.unstamped.is_empty()
+            || !self.failures.is_empty()
             || self.can_queue_outdated()
             || (self.running < self.limits.at_once() && !self.queue.is_empty())
+    }
+
+    pub(super) fn take_failures(&mut self) -> Failures<K> {
+        std::mem::take(&mut self.failures)
     }
 
     /// Takes at most `max` of the cancellations and releases that precede the next resolution.
@@ -395,15 +416,25 @@ impl<K: GroupKey> Names<K> {
         }
     }
 
-    /// Ends a failed resolution. An existing resource remains published. Otherwise, the name is reported as missing,
+    /// Ends a failed resolution. An existing resource or error remains published. Otherwise, the name is reported as missing,
     /// because only this answer makes all clients continue.
-    fn fail_with(&mut self, ticket: Ticket, why: &str) -> Vec<Key> {
+    fn fail_with(&mut self, ticket: Ticket, why: &'static str) -> Vec<Key> {
+        if let Some(requested) = self.tickets.get(&ticket) {
+            self.failures.add(why, requested, None);
+        }
+        let is_outdated = self.outdated.contains(ticket);
         let shown = self.entry(ticket).and_then(|entry| entry.shown.clone());
+        let error = shown.as_ref().and_then(Resource::failure);
+        let error = error.filter(|error| !error.is_not_found()).cloned();
         let found = match shown.filter(Resource::is_resource) {
             Some(resource) => Found::Resource(resource),
-            None => Found::Failed(ResourceFailure::not_found(why)),
+            None => Found::Failed(error.unwrap_or_else(|| ResourceFailure::not_found(why))),
         };
-        self.retry_later(ticket, found, Keep::default())
+        let changed = self.retry_later(ticket, found, Keep::default());
+        if is_outdated {
+            self.mark_outdated(ticket);
+        }
+        changed
     }
 
     /// Publishes `found` until the next attempt. `keep` is the validity of the failure.
@@ -430,8 +461,7 @@ impl<K: GroupKey> Names<K> {
                 (Some(resource.without_wildcard()), keep)
             }
             (Found::Resource(_), _) => {
-                let text = "the resource has neither the requested name nor this alias";
-                let failure = ResourceFailure::not_found(text);
+                let failure = ResourceFailure::not_found(WRONG_RESOURCE);
                 (failed(&requested, failure), Keep::For(retry))
             }
             (Found::Failed(failure), Keep::WhileSubscribed) if !failure.is_not_found() => {

@@ -7,7 +7,7 @@ use std::{fmt, iter};
 
 use portolan_core::internal::lock;
 use portolan_core::{
-    GroupKey, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl,
+    GroupKey, LogLimit, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl,
 };
 
 use super::limits::OnDemandLimits;
@@ -40,6 +40,7 @@ pub(super) struct Store<K: GroupKey> {
     state: Mutex<State<K>>,
     turnstile: Mutex<()>,
     resolver: Mutex<Option<Waker>>,
+    log_limit: Mutex<LogLimit>,
 }
 
 struct State<K: GroupKey> {
@@ -79,6 +80,7 @@ impl<K: GroupKey> Store<K> {
             }),
             turnstile: Mutex::default(),
             resolver: Mutex::default(),
+            log_limit: Mutex::default(),
         }
     }
 
@@ -205,10 +207,14 @@ impl<K: GroupKey> Store<K> {
     }
 
     pub(super) fn next(&self, now: Duration) -> Option<Step<K>> {
-        let (step, changed) = self.state().names.next(now);
+        let mut state = self.state();
+        let (step, changed) = state.names.next(now);
+        let failures = state.names.take_failures();
+        drop(state);
         for (group, keys) in changed {
             self.publish(&group, &keys);
         }
+        failures.log(&mut lock(&self.log_limit), now);
         step
     }
 

@@ -1,4 +1,5 @@
 mod again;
+mod failures;
 mod stress;
 
 use std::future::{Future, pending, ready};
