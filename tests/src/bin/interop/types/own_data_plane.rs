@@ -11,7 +11,7 @@ use portolan_tests::{Backend, Envoy, TestError, ensure, get_with};
 use self::plane::{Model, Plane};
 use super::{GROUP, LOOPBACK, Stage, soon};
 
-pub(super) async fn check(stage: &mut Stage) -> Result<(), TestError> {
+pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
     let plane = Plane::start(LOOPBACK);
     plane.update(Model::default()).await?;
     let incoming = Incoming::bind("127.0.0.1:0")?;
