@@ -140,7 +140,11 @@ fn about_fields(own: Resource) -> Vec<String> {
     let mut lines = Vec::new();
     for finding in checks().check(&snapshot([own])).findings() {
         if matches!(finding.kind(), FindingKind::Structure | FindingKind::Schema) {
-            let field = finding.path().rsplit('.').next().unwrap();
+            let field = finding
+                .path()
+                .rsplit('.')
+                .next()
+                .expect("the fixture has this field");
             lines.push(format!("{} {field}", finding.severity()));
         }
     }

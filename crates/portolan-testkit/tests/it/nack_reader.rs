@@ -85,7 +85,11 @@ impl Bed {
         let view = self
             .source
             .open(&node, &Peer::unknown(), Waker::noop().clone());
-        let holdings = self.pair.session().unwrap().holdings(&*view.unwrap());
+        let holdings = self
+            .pair
+            .session()
+            .expect("the stream is open")
+            .holdings(&*view.expect("the source serves the node"));
         let resources = holdings[0].resources.iter();
         let nacked = resources.filter(|held| held.state == HoldingState::Nacked);
         nacked.map(|held| held.name.to_string()).collect()

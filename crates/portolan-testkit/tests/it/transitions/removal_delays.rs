@@ -98,7 +98,10 @@ fn publish_with_routes(source: &TestSource, mut resources: Vec<Fixture>) {
 
 /// A client that has this route configuration, and no listeners.
 fn with_only_routes(source: &TestSource, variant: usize) -> Pair<PlainClient> {
-    let mut pair = without_listeners(source).into_iter().nth(variant).unwrap();
+    let mut pair = without_listeners(source)
+        .into_iter()
+        .nth(variant)
+        .expect("the variant exists");
     pair.client.subscribe(&ROUTE, ["other"]);
     pair.drive();
     pair
