@@ -7,7 +7,7 @@ use portolan_engine::Transitions;
 use portolan_testkit::EnvoyMux;
 
 use super::config::Edit::{self, *};
-use super::config::Front::Routes;
+use super::config::Front::{Routes, Tcp};
 use super::config::Pick::{New, Old};
 use super::config::Quality::{self, Eds, Late, OnDemand, Static};
 use super::history::How::{self, Connected, NewProxy, Reconnect, Restart};
@@ -203,4 +203,48 @@ fn a_running_wait_outlasts_the_fetch_timeout_across_a_reconnect() {
         (Reconnect, &[], 30),
     ];
     expect_wait(20, 0, &[], &steps);
+}
+
+/// The other replica does not know of the NACK, and Envoy reports the listener that the repair restores.
+#[test]
+fn a_listener_that_envoy_has_kept_is_no_change_beside_a_canary() {
+    for kind in EnvoyMux::ALL {
+        let history = History {
+            kind,
+            latency: Duration::from_millis(10),
+            clusters: Clusters::OnAds,
+            first: vec![Listener(1, Routes(1), false)],
+            steps: vec![
+                Step(Connected, vec![BreakListener(1)], 3_000),
+                Step(
+                    How::OtherReplica,
+                    vec![Route(0, 0, Some(New(NO_PODS))), Repair],
+                    30_000,
+                ),
+            ],
+        };
+        judge(&history).unwrap_or_else(|finding| panic!("{kind:?}: {finding}"));
+    }
+}
+
+#[test]
+fn a_wait_that_began_on_a_dead_stream_outlasts_the_fetch_timeout() {
+    let steps: [(How, &[Edit], u64); 2] = [
+        (How::DeadStream, &[Route(0, 0, Some(New(Late)))], 1),
+        (Reconnect, &[], 30),
+    ];
+    expect_wait(20, 0, &[], &steps);
+}
+
+#[test]
+fn an_envoy_that_loses_its_last_listener_is_not_starting() {
+    let edits = vec![RemoveListener(0), Listener(1, Tcp(New(Late)), false)];
+    let history = History {
+        kind: EnvoyMux::Unified,
+        latency: Duration::ZERO,
+        clusters: Clusters::OnAds,
+        first: Vec::new(),
+        steps: vec![Step(Connected, edits, 3_000)],
+    };
+    judge(&history).unwrap_or_else(|finding| panic!("{finding}"));
 }

@@ -61,10 +61,10 @@ impl Waits {
         if scene.is_paced() {
             return Ok(());
         }
-        // A new Envoy that had no listener at the time of the publication has nothing that a wait could protect.
-        let listener_since = scene.safe.has_listener_since;
+        // A new Envoy that got no listener before the publication has nothing that a wait could protect.
+        let first_listener_at = scene.safe.first_listener_at;
         let is_starting = scene.safe.streams == 1
-            && listener_since.is_none_or(|since| since > scene.published.at + self.round_trips);
+            && first_listener_at.is_none_or(|at| at > scene.published.at + self.round_trips);
         for key in lacking.iter().filter(|key| scene.waits(key)) {
             let mut limit = self.round_trips;
             if !is_starting {
@@ -133,12 +133,15 @@ impl Scene<'_> {
         &self.published.bodies
     }
 
-    /// The changes of listeners and of the resources below them that Envoy has not received.
+    /// The changes of listeners and of the resources below them that Envoy has neither received nor reported.
     fn lacking_changes(&self) -> BTreeSet<Key> {
         let received = &self.safe.received.0;
         let mut lacking = BTreeSet::new();
         for (key, body) in &self.bodies().0 {
-            if ![CLUSTER, ENDPOINT].contains(&key.0) && received.get(key) != Some(body) {
+            // A repair can restore the version that Envoy has reported. The server then has nothing to send.
+            let has_version =
+                received.get(key) == Some(body) || self.safe.kept.0.get(key) == Some(body);
+            if ![CLUSTER, ENDPOINT].contains(&key.0) && !has_version {
                 lacking.insert(key.clone());
             }
         }

@@ -283,7 +283,12 @@ impl Run {
             // A server sees the node's CDS stream, which this pair lacks. The memory of a new Envoy has the same information.
             memory = memory_of(&self.start_twin());
         }
-        self.pair.client.wire.observed.has_unknown_past |= is_unknown;
+        let wire = &mut self.pair.client.wire;
+        if is_unknown {
+            wire.observed.has_unknown_past = true;
+            // Only the late end of a dead stream makes the memory of an ordinary reconnect outdated.
+            wire.has_memory_of_dead_stream = how == How::Reconnect;
+        }
         self.pair
             .connect_remembering(&self.replicas[0].source, memory);
         self.pair.set_reading(true);

@@ -1,6 +1,6 @@
 //! The smallest histories in which a delay does worse than ordered transitions, and no later decision can mend it.
 //!
-//! Each begins with the move of a route to a new cluster, which has to be delayed. The harm comes from an event that the server
+//! Most begin with the move of a route to a new cluster, which has to be delayed. The harm comes from an event that the server
 //! cannot foresee then. `transitions.md` and `reconnects.md` in `docs/internals/design` list them as limitations,
 //! and these tests keep those lists true.
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 use portolan_testkit::EnvoyMux;
 
 use super::config::Edit::{self, *};
-use super::config::Front::{Routes, Tcp};
+use super::config::Front::{self, Routes, Tcp};
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late};
 use super::history::How::{self, Connected, Reconnect, Restart, Urgent};
@@ -78,6 +78,26 @@ fn a_restart_forgets_the_delayed_removal_of_a_cluster_that_envoy_does_not_list()
             (Urgent, &both, 300),
             (Connected, &[Route(2, 1, Some(New(Late)))], 300),
             (Restart, &[], 300),
+        ],
+    );
+}
+
+/// The restarted server does not know the version of the routes, so all their references count as new. One of them leads to a removed
+/// cluster, which stays while Envoy warms another one. The new listener needs neither, and waits with the routes.
+#[test]
+fn an_unknown_version_gives_an_unrelated_change_a_long_wait() {
+    let moved = [
+        Listener(0, Routes(1), true),
+        Route(4, 1, Some(New(Eds))),
+        Spare(Late),
+    ];
+    expect(
+        "unproven",
+        EnvoyMux::Unified,
+        &[Route(1, 0, Some(New(Late)))],
+        &[
+            (Connected, &moved, 305),
+            (Restart, &[Listener(2, Front::Chain, true), Drop(2)], 10_000),
         ],
     );
 }

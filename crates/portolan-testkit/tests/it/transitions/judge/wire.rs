@@ -8,13 +8,15 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SCOPED_ROUTE};
 use portolan_core::{Name, TypeUrl};
 use portolan_engine::{Request, Response, Variant};
 
-use super::probe::{Bodies, Key};
+use super::probe::{Bodies, Key, is_bad};
 
 /// The facts that the messages of one Envoy process have shown so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Observed {
     /// The newest version of each subscribed resource that Envoy received.
     pub(super) received: Bodies,
+    /// The version that a reconnected Envoy reported in place of a received one that it rejected, until it receives another.
+    pub(super) kept: Bodies,
     /// When Envoy first answered or reported the received version of a cluster.
     pub(super) answered_clusters: BTreeMap<Name, Duration>,
     /// The clusters whose assignment Envoy ACKed after it received their version.
@@ -26,8 +28,8 @@ pub(super) struct Observed {
     pub(super) streams: usize,
     /// Whether the server lacks the memory of a stream, and Envoy has not reported its clusters since.
     pub(super) has_unknown_past: bool,
-    /// Since when Envoy has a listener.
-    pub(super) has_listener_since: Option<Duration>,
+    /// When Envoy received its first listener. It has started then, even if it later loses all of them.
+    pub(super) first_listener_at: Option<Duration>,
     /// The subscribed names of each type that Envoy requested on this stream.
     subscriptions: BTreeMap<TypeUrl, BTreeSet<Name>>,
 }
@@ -56,9 +58,13 @@ pub(super) struct Wire {
     pub(super) observed: Observed,
     /// The time of the last event. Envoy sends its requests at once.
     pub(super) now: Duration,
+    /// The server remembers a dead stream of this Envoy in place of its successor. It may continue a wait that began there.
+    pub(super) has_memory_of_dead_stream: bool,
     unanswered: Vec<Unanswered>,
     /// The version of the newest response with clusters.
     cluster_version: String,
+    /// The words of each version of a resource that Envoy received. In SotW, that is the version of the response.
+    words_of_versions: BTreeMap<(Key, Bytes), String>,
 }
 
 /// A response with clusters or assignments.
@@ -97,7 +103,16 @@ impl Wire {
         let mut clusters = Vec::new();
         for resource in response.resources.iter() {
             let words = String::from_utf8(resource.body().to_vec()).expect("words");
-            self.replace((url.clone(), resource.name().clone()), Some(words));
+            let key = (url.clone(), resource.name().clone());
+            let version = if response.variant == Variant::Sotw {
+                response.version.as_str()
+            } else {
+                resource.version().as_str()
+            };
+            let version = Bytes::from(version.to_owned());
+            self.words_of_versions
+                .insert((key.clone(), version), words.clone());
+            self.replace(key, Some(words));
             // An assignment has the name of its cluster.
             let cluster = (CLUSTER, resource.name().clone());
             if let Some(version) = self.observed.received.0.get(&cluster) {
@@ -115,10 +130,8 @@ impl Wire {
             self.observed.withholds_answer = true;
             self.cluster_version = response.version.as_str().to_owned();
         }
-        if self.received_names(&LISTENER).is_empty() {
-            self.observed.has_listener_since = None;
-        } else {
-            self.observed.has_listener_since.get_or_insert(now);
+        if !self.received_names(&LISTENER).is_empty() {
+            self.observed.first_listener_at.get_or_insert(now);
         }
     }
 
@@ -132,8 +145,24 @@ impl Wire {
         if url == CLUSTER && !self.observed.has_requested(&CLUSTER) {
             self.note_reported_clusters(request);
         }
+        if !self.observed.has_requested(&url) {
+            self.note_kept_versions(&url, request);
+        }
         self.note_subscription(&url, request);
         self.note_answer(&url, nonce);
+    }
+
+    /// Reads the first request for a type on a stream.
+    fn note_kept_versions(&mut self, url: &TypeUrl, request: &Request) {
+        for (key, received) in &self.observed.received.0 {
+            if key.0 == *url
+                && is_bad(received)
+                && let Some(version) = reported_version(request, &key.1)
+                && let Some(words) = self.words_of_versions.get(&(key.clone(), version))
+            {
+                self.observed.kept.0.insert(key.clone(), words.clone());
+            }
+        }
     }
 
     fn note_reported_clusters(&mut self, request: &Request) {
@@ -149,7 +178,7 @@ impl Wire {
         for name in reported {
             let answered = self.observed.answered_clusters.entry(name);
             let answered = answered.or_insert(self.now);
-            if self.observed.has_unknown_past {
+            if self.observed.has_unknown_past && !self.has_memory_of_dead_stream {
                 // No wait of an earlier stream continues.
                 *answered = Duration::ZERO;
             }
@@ -169,6 +198,10 @@ impl Wire {
         if !is_wildcard(url) {
             let received = &mut self.observed.received.0;
             received.retain(|(other, name), _| other != url || subscribed.contains(name));
+            self.observed
+                .kept
+                .0
+                .retain(|key, _| received.contains_key(key));
         }
     }
 
@@ -200,6 +233,7 @@ impl Wire {
 
     fn replace(&mut self, key: Key, words: Option<String>) {
         let observed = &mut self.observed;
+        observed.kept.0.remove(&key);
         if key.0 == CLUSTER && observed.received.0.get(&key) != words.as_ref() {
             observed.answered_clusters.remove(&key.1);
             observed.clusters_with_assignment.remove(&key.1);
@@ -217,11 +251,26 @@ impl Wire {
     }
 }
 
+fn reported_version(request: &Request, name: &Name) -> Option<Bytes> {
+    match request {
+        Request::Sotw(request) => Some(Bytes::from(request.version.clone())),
+        Request::Delta(request) => {
+            let mut listed = request.initial_versions.iter();
+            let (_, version) = listed.find(|(other, _)| decode(other) == *name)?;
+            Some(version.clone())
+        }
+        _ => None,
+    }
+}
+
 fn is_wildcard(url: &TypeUrl) -> bool {
     [CLUSTER, LISTENER, SCOPED_ROUTE].contains(url)
 }
 
 fn names<'a>(encoded: impl IntoIterator<Item = &'a Bytes>) -> BTreeSet<Name> {
-    let decode = |name: &Bytes| Name::from(std::str::from_utf8(name).expect("a name"));
     encoded.into_iter().map(decode).collect()
+}
+
+fn decode(name: &Bytes) -> Name {
+    Name::from(std::str::from_utf8(name).expect("a name"))
 }
