@@ -19,7 +19,8 @@ mod field {
     pub(super) const MESSAGE: u8 = 2;
 }
 
-/// The reason why a resource is unavailable. Clients that subscribed to the name receive it in `resource_errors`.
+/// The reason why a resource is unavailable. Clients that subscribed to the name receive it in `resource_errors`,
+/// so its text must not contain a secret.
 ///
 /// The server sends an error once, and again when it changes. For clients that do not support `resource_errors`, the
 /// resource is missing: a SotW response does not contain it, and a delta response lists it as removed if the code is

@@ -226,7 +226,7 @@ impl ResourceType {
     /// [`OnInvalid::Stop`], the server re-sends them without the named ones.
     ///
     /// The function gets the whole message as the client sent it, and must not block. If it panics, returns no name, or returns a
-    /// name that the client was not sent, the server handles the NACK as it does without the function.
+    /// name that the client was not sent or has already ACKed, the server handles the NACK as it does without the function.
     ///
     /// ```
     /// use portolan_core::{OnInvalid, ResourceType};

@@ -98,7 +98,7 @@ fn reader_of_names(sides: [&Explanation; 2], part: Part) -> Option<&str> {
         filters.extend(sides.iter().flat_map(|side| &side.connection_filters));
     }
     let has_format = sides.iter().any(|side| side.inputs.route_reads_names);
-    reader(filters, Sight::Names).or(has_format.then_some("a format in the routes"))
+    reader(filters, Sight::Names).or_else(|| has_format.then_some("a format in the routes"))
 }
 
 fn http_filters(side: &Explanation) -> impl Iterator<Item = &FilterUse> {
