@@ -383,7 +383,7 @@ mod tests {
             names = vec!["*".into()];
         }
         let requested = Vec::from_iter(names.iter().map(|name| Bytes::from(String::from(&**name))));
-        let mut state = TypeState::new(config.types().get(&ENDPOINT).clone(), variant, 16);
+        let mut state = TypeState::new(config.types().get(&ENDPOINT), variant, 16);
         let subscription = &mut state.subscription;
         match variant {
             Variant::Sotw => subscription.apply_sotw(&requested, false).unwrap(),
