@@ -53,9 +53,11 @@ pub mod build;
 #[cfg(feature = "envoy-types")]
 mod envoy_types;
 mod inner;
+#[cfg(feature = "reflect")]
 #[doc(hidden)]
 pub mod keys;
 mod map_sorter;
+#[cfg(feature = "reflect")]
 #[doc(hidden)]
 pub mod reflect;
 mod typed;
