@@ -19,41 +19,48 @@ const SEARCH_BUDGET: usize = 4096;
 
 /// A resource that refers to another one, with its reference.
 #[derive(Clone, Copy)]
-pub struct Referrer<'a> {
+pub struct Referrer<'a>(Link<'a>);
+
+#[derive(Clone, Copy)]
+struct Link<'a> {
     resource: &'a Resource,
     reference: &'a Reference,
 }
 
 impl<'a> Referrer<'a> {
+    fn new(resource: &'a Resource, reference: &'a Reference) -> Self {
+        Self(Link {
+            resource,
+            reference,
+        })
+    }
+
     fn of(edge: &'a Edge) -> Self {
-        Self {
-            resource: edge.referrer(),
-            reference: edge.reference(),
-        }
+        Self::new(edge.referrer(), edge.reference())
     }
 
     /// The referring resource.
     #[must_use]
     pub fn resource(&self) -> &'a Resource {
-        self.resource
+        self.0.resource
     }
 
     /// Type of the referring resource.
     #[must_use]
     pub fn type_url(&self) -> &'a TypeUrl {
-        self.resource.type_url()
+        self.0.resource.type_url()
     }
 
     /// Name of the referring resource.
     #[must_use]
     pub fn name(&self) -> &'a Name {
-        self.resource.name()
+        self.0.resource.name()
     }
 
     /// The reference. If there are several to the same name, this is the first.
     #[must_use]
     pub fn reference(&self) -> &'a Reference {
-        self.reference
+        self.0.reference
     }
 }
 
@@ -127,20 +134,17 @@ impl Referrers {
                 for resource in run {
                     for reference in resource.facts(references).references() {
                         if reference.name().as_str() == name && reference.target() == target {
-                            found.push(Referrer {
-                                resource,
-                                reference,
-                            });
+                            found.push(Referrer::new(resource, reference));
                         }
                     }
                 }
             }
         }
         // The sort is stable, so the types and names stay sorted, and a resource's first reference through a source remains.
-        found.sort_by_key(|referrer| referrer.reference.source());
+        found.sort_by_key(|referrer| referrer.reference().source());
         found.dedup_by(|later, earlier| {
-            later.resource.is_same_value(earlier.resource)
-                && later.reference.source() == earlier.reference.source()
+            later.resource().is_same_value(earlier.resource())
+                && later.reference().source() == earlier.reference().source()
         });
         Some(found)
     }
