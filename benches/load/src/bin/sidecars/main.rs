@@ -1,7 +1,7 @@
 //! The whole product under a mesh of sidecars with a group each, beside go-control-plane with a snapshot for each node. Run it with
 //! `cargo xtask sidecars`; `docs/benchmarks.md` explains the tables.
 //!
-//! Both servers are a [`Server`](portolan_load::Server) for the [mesh](portolan_load::mesh), with these commands:
+//! Both servers are a [`Server`](portolan_load::Server) for the [mesh], with these commands:
 //!
 //! | command | effect |
 //! |---|---|
