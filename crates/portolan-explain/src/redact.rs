@@ -46,7 +46,8 @@ pub(crate) struct RequestKeys(Vec<(String, String)>);
 
 impl RequestKeys {
     pub(crate) fn of(request: &HttpRequest) -> Self {
-        let (path, query) = (request.target.split_once('?')).unwrap_or((&request.target, ""));
+        let path_and_query = request.target.split_once('?');
+        let (path, query) = path_and_query.unwrap_or((&request.target, ""));
         // Each matcher has one whole value, and the redactor recognizes Base64 only as a whole.
         let mut values = vec![path];
         let mut pairs: Vec<_> = query.split('&').collect();

@@ -166,7 +166,8 @@ impl<'a> Encoder<'a> {
             let mut mistake = self.unknown.mistake(self.schema, name);
             let mut name = name;
             if self.is_in_secret() {
-                let (quoted, hidden) = (format!("{name:?}"), format!("{REDACTED:?}"));
+                let quoted = format!("{name:?}");
+                let hidden = format!("{REDACTED:?}");
                 mistake = mistake.map(|reason| reason.replace(&quoted, &hidden));
                 name = REDACTED;
             }
