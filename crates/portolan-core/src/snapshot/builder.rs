@@ -61,6 +61,8 @@ impl Draft {
     fn finish(self, previous: &ResourceSet, pool: Option<&Pool>) -> ResourceSet {
         let (set, original) = match &self.kept {
             Some(kept) => (kept.apply(self.changes), kept),
+            // There is nothing to remove or to share.
+            None if !previous.holds_something() => (previous.apply(self.changes), previous),
             None => {
                 let resources = self.changes.into_iter();
                 let resources = resources.filter_map(|(name, r)| Some((name, r?)));
