@@ -329,6 +329,13 @@ impl ResourceSet {
         }
     }
 
+    /// Whether the set has stored its difference from `old`, so that [`diff_from`](Self::diff_from) compares nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn knows_diff_from(&self, old: &Self) -> bool {
+        self.memo().get(old.id()).is_some()
+    }
+
     /// Whether this set contains all names of `old`. This is cheap if the set was edited from `old`.
     #[doc(hidden)]
     #[must_use]

@@ -7,7 +7,7 @@ use portolan_core::{Diff, MissingName, Name, Resource, ResourceSet, Selection};
 use crate::client::{ResponseNames, TypeState};
 use crate::subscription::Subscription;
 
-/// Subscriptions with at most this many names are compared name by name.
+/// Subscriptions with at most this many names are compared name by name, unless the difference between the sets is known.
 const FEW: usize = 16;
 
 /// The changes that a client needs to have all subscribed resources of a set.
@@ -39,7 +39,13 @@ impl Changes {
         // A glob matches many names. They are compared one by one only if there is no difference between sets to start from.
         let by_name = !subscription.is_wildcard()
             && (!subscription.has_globs() || delivered.base().is_none());
-        if by_name && names.len() <= FEW {
+        // Each name costs two searches in a large set. The usual publication changes one of them, and its set has stored which.
+        let is_diff_known = || {
+            delivered
+                .base()
+                .is_some_and(|base| set.knows_diff_from(base))
+        };
+        if by_name && names.len() <= FEW && !is_diff_known() {
             return own.by_name();
         }
         let diff = delivered.diff_to(set);
