@@ -74,6 +74,13 @@ pub trait View: Debug + Send {
         false
     }
 
+    /// Whether the group has no publication yet, and the source needs no subscription to make one. The first publication wakes the
+    /// stream. A view that wraps another one forwards this only if its own publications do not depend on the requests.
+    #[doc(hidden)]
+    fn awaits_first_publication(&self) -> bool {
+        false
+    }
+
     /// A response was sent, ACKed or NACKed. Must not block.
     fn delivered(&mut self, _delivery: &Delivery<'_>) {}
 

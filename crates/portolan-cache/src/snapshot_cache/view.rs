@@ -143,6 +143,10 @@ impl<K: GroupKey> View for GroupView<K> {
         }
     }
 
+    fn awaits_first_publication(&self) -> bool {
+        self.load().is_none()
+    }
+
     fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
         self.group.history(type_url)
     }

@@ -25,6 +25,7 @@ use tokio::time::Instant;
 use super::events::notify;
 use super::nack_secrets::NackSecrets;
 use super::opening::{Opened, admit};
+use super::postponed_request::PostponedRequest;
 use super::signal::Flag;
 use super::state::{Call, LINGER, OpenStream, reached};
 use super::unacked_at_disconnect::Registration;
@@ -60,6 +61,7 @@ pub(super) struct Driver<'a> {
     /// The request for the next iteration. The driver reads no other one before, so flow control slows down a client that
     /// sends faster than the session can process.
     inbound: Option<Inbound>,
+    postponed: PostponedRequest,
     /// The start of the session's clock.
     epoch: Instant,
     /// `None` after the transport has taken the first response.
@@ -119,6 +121,7 @@ impl<'a> Driver<'a> {
             nodes: opened.nodes,
             features: opened.features,
             inbound: Some(opened.first),
+            postponed: PostponedRequest::new(),
             epoch,
             start: opened.start,
             ending: None,
@@ -201,6 +204,8 @@ impl<'a> Driver<'a> {
         let now = self.epoch.elapsed();
         if let Some(inbound) = self.inbound.take() {
             self.request(inbound)?;
+        } else if let Some(request) = self.postponed.take_due(&self.view, self.ending.is_some()) {
+            self.session.handle_request_with(request, &self.view)?;
         }
         // The flag is reset before the session loads. A publication in between sets it again and costs an empty turn. In the
         // opposite order, the stream would miss that publication.
@@ -272,9 +277,10 @@ impl<'a> Driver<'a> {
             .observe(|callbacks, stream| callbacks.request(stream, &info));
         self.view
             .requested_with(info.type_url, inbound.request.versions());
-        Ok(self
-            .session
-            .handle_request_with(inbound.request, &self.view)?)
+        if let Some(request) = self.postponed.keep_or_return(inbound.request, &self.view) {
+            self.session.handle_request_with(request, &self.view)?;
+        }
+        Ok(())
     }
 
     fn report_events(&mut self) {
@@ -304,6 +310,10 @@ impl<'a> Driver<'a> {
     /// and each error afterwards must end the stream.
     fn respond(&mut self, now: Duration) -> Result<Iteration, CloseReason> {
         if !self.stream.outlet.is_writable() || self.stream.signal.is_up(Flag::Muted) {
+            return Ok(Iteration::Idle);
+        }
+        // A publication may have arrived just now. A turn without the request would report that the client needs nothing of it.
+        if self.postponed.is_waiting() {
             return Ok(Iteration::Idle);
         }
         let response = self.session.poll_response(now, &self.view);
@@ -389,12 +399,12 @@ impl<'a> Driver<'a> {
         if self.events_left {
             return Ok(());
         }
-        let goes_on = self.ending.is_none();
+        let reads_requests = self.ending.is_none() && !self.postponed.is_waiting();
         let deadline = self.deadline();
         // The branches that lose are dropped. That loses nothing: `next` keeps a partial request, and the flags stay set.
         let request = tokio::select! {
             biased;
-            request = self.requests.next(), if goes_on => Some(request?),
+            request = self.requests.next(), if reads_requests => Some(request?),
             () = self.stream.signal.raised() => None,
             () = reached(deadline) => None,
         };
@@ -455,7 +465,9 @@ impl<'a> Driver<'a> {
         if self.session.may_wait_in_vain() {
             poll = Some(Instant::now() + CLUSTER_STREAM_POLL);
         }
-        let deadlines = [session, end, start, resend, poll, self.stream.stalls_at()];
+        let postponed = self.postponed.deadline();
+        let stall = self.stream.stalls_at();
+        let deadlines = [session, end, start, resend, poll, postponed, stall];
         deadlines.into_iter().flatten().min()
     }
 

@@ -7,6 +7,7 @@
 //! | `signal` | notifications for the task of the stream |
 //! | `opening` | the first request, admission and the source |
 //! | `driver` | the main loop |
+//! | `postponed_request` | the wait of a reconnecting client's request for the first publication |
 //! | `fetch` | the replacement of the main loop for unary calls |
 //! | `events` | passes protocol events to the log, the source and the observers |
 //! | `open_streams` | closes streams from outside of their tasks |
@@ -24,6 +25,7 @@ mod info;
 mod nack_secrets;
 mod open_streams;
 mod opening;
+mod postponed_request;
 mod signal;
 mod state;
 mod unacked_at_disconnect;

@@ -102,6 +102,10 @@ impl View for WatchedView {
         self.view.looks_up(type_url)
     }
 
+    fn awaits_first_publication(&self) -> bool {
+        self.view.awaits_first_publication()
+    }
+
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         self.view.delivered(delivery);
     }

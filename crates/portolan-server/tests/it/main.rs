@@ -25,6 +25,7 @@ mod nodes;
 mod observers;
 mod own_node_only;
 mod patience;
+mod postponed_request;
 mod reflection;
 mod requests;
 mod responses;

@@ -116,6 +116,10 @@ impl View for TestView {
         self.source.state().publication.clone()
     }
 
+    fn awaits_first_publication(&self) -> bool {
+        self.load().is_none()
+    }
+
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
         let added = change.added;
         let event = format!("subscription {added:?} wildcard={}", change.wildcard);
