@@ -32,7 +32,10 @@ pub(crate) struct FalseAcks {
     unmarked: BTreeSet<Name>,
     /// The marks with which a SotW client reconnected, until their resources are published.
     unresolved: Vec<Mark>,
-    /// The limit of `sent` and `nacks`.
+    /// Resources that were NACKed alone, and are no longer published. They count as NACKed again if the same version returns, as in
+    /// the quarantine's search, because the client still has these bytes as its last ones.
+    withdrawn: VecDeque<(Name, Version)>,
+    /// The limit of `sent`, `nacks` and `withdrawn`.
     max: usize,
 }
 
@@ -43,6 +46,7 @@ impl FalseAcks {
             nacks: VecDeque::new(),
             unmarked: BTreeSet::new(),
             unresolved: Vec::new(),
+            withdrawn: VecDeque::new(),
             max,
         }
     }
@@ -113,8 +117,36 @@ impl FalseAcks {
         if !self.unresolved.is_empty() {
             self.resolve_marks(set, subscription);
         }
-        self.nacks
-            .retain(|nack| is_still_needed(nack, set, subscription));
+        for nack in core::mem::take(&mut self.nacks) {
+            if is_still_needed(&nack, set, subscription) {
+                self.nacks.push_back(nack);
+            } else if nack.len() == 1
+                && let Some((name, member)) = nack.into_iter().next()
+                && member.is_skipped
+            {
+                self.withdrawn.push_back((name, member.version));
+            }
+        }
+        self.review_withdrawn(set, subscription);
+    }
+
+    fn review_withdrawn(&mut self, set: &ResourceSet, subscription: &Subscription) {
+        for (name, version) in core::mem::take(&mut self.withdrawn) {
+            // A new subscription validates each resource, and so does the client after another version.
+            if !subscription.covers_name(&name) {
+                continue;
+            }
+            match set.get(&name) {
+                None => self.withdrawn.push_back((name, version)),
+                Some(published) if *published.version() == version => {
+                    let nack = RememberedNack::from([(name, NackedVersion::skipped(version))]);
+                    self.restore([nack]);
+                }
+                Some(_) => {}
+            }
+        }
+        self.withdrawn
+            .drain(..self.withdrawn.len().saturating_sub(self.max));
     }
 
     fn resolve_marks(&mut self, set: &ResourceSet, subscription: &Subscription) {

@@ -164,6 +164,30 @@ fn a_resource_that_envoy_skips_stays_nacked_until_it_is_corrected() {
 }
 
 #[test]
+fn a_nacked_resource_that_returns_unchanged_counts_as_nacked_again() {
+    for url in [SECRET, EXTENSION_CONFIG] {
+        for variant in [Variant::Sotw, Variant::Delta] {
+            let case = format!("{url} {variant:?}");
+            let names = names(1);
+            let (source, mut pair) = start(&url, variant, &names, 0, 2);
+            assert_eq!(is_rejecting(&mut pair), Some(true), "{case}");
+
+            source.remove(&url, names.iter().map(String::as_str));
+            pair.drive();
+            assert_eq!(is_rejecting(&mut pair), Some(false), "removed: {case}");
+
+            source.put(resources(&url, &names, 2));
+            pair.drive();
+            assert_eq!(is_rejecting(&mut pair), Some(true), "returned: {case}");
+
+            source.put(resources(&url, &names, 3));
+            pair.drive();
+            assert_eq!(is_rejecting(&mut pair), Some(false), "corrected: {case}");
+        }
+    }
+}
+
+#[test]
 fn a_server_without_a_record_of_the_nack_reports_it_until_the_resource_is_corrected() {
     for url in [SECRET, EXTENSION_CONFIG] {
         for variant in [Variant::Sotw, Variant::Delta] {
