@@ -62,11 +62,11 @@ pub fn secret_values(type_url: &str, body: &[u8]) -> Vec<Vec<u8>> {
     redactor.any(type_url, body, Sensitivity::Public);
     let mut values = redactor.values.unwrap_or_default();
 
-    // A parser of a secret, such as a file of passwords, quotes only the invalid line.
+    // A parser of a secret, such as a file of passwords, quotes only the invalid line. Envoy's messages end at a NUL.
     let mut lines = Vec::new();
     for text in values.iter().filter_map(|value| str::from_utf8(value).ok()) {
         let long = text
-            .lines()
+            .split(['\n', '\0'])
             .map(str::trim)
             .filter(|line| line.len() >= MIN_LINE);
         lines.extend(long.map(Vec::from));

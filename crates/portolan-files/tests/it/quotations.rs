@@ -117,6 +117,13 @@ fn the_values_of_a_secret_include_its_base64_and_its_lines_but_no_path() {
 }
 
 #[test]
+fn the_values_of_a_secret_include_its_start_before_a_nul() {
+    let credentials = json!([{ "key": "first part\u{0}rest" }]);
+    let keys = json!({ "@type": format!("{TYPE}{KEYS}"), "credentials": credentials });
+    assert!(values_of(keys).contains(&"first part".to_owned()));
+}
+
+#[test]
 fn a_typed_struct_with_mistakes_has_the_values_that_its_json_has() {
     let credentials = json!([{ "key": "one" }, { "key": 123 }, { "key:two": null }]);
     let message = json!({
