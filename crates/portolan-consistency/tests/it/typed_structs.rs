@@ -90,6 +90,19 @@ fn an_unknown_field_is_a_warning_and_can_be_the_member_of_a_oneof() {
 }
 
 #[test]
+fn an_unknown_key_in_a_sensitive_field_is_not_quoted() {
+    let password = object(&[("madeUpKey", r#"string_value: "alice""#)]);
+    let proxy = listener(
+        "redis_proxy.v3.RedisProxy",
+        &[("downstream_auth_password", &password)],
+    );
+    let report = checks().check(&snapshot([proxy]));
+    let hidden = "warning structure redis_proxy.downstream_auth_password.(a name)";
+    assert!(brief(&report).contains(&hidden.to_owned()), "{report}");
+    assert!(!report.to_string().contains("madeUpKey"), "{report}");
+}
+
+#[test]
 fn a_missing_target_is_a_warning_until_it_exists() {
     let proxy = listener(TCP_PROXY, &[WEB]);
     let mut checker = Checker::new(Arc::new(checks()));

@@ -23,6 +23,9 @@ const MAX_PROBLEMS: usize = 20;
 /// The length of the longest key that a path shows.
 const MAX_NAME: usize = 64;
 
+/// Stands in a path for a key that can be a secret.
+const HIDDEN_NAME: &str = "(a name)";
+
 const NOT_AN_OBJECT: StructFault = StructFault::Invalid("must be an object");
 
 /// Both packages have these fields. `portolan-types` has them only with a feature.
@@ -37,6 +40,8 @@ pub(super) struct TypedStruct {
 #[derive(Default)]
 pub(super) struct JsonEncoder {
     pub(super) problems: Vec<StructProblem>,
+    /// Whether the current value is in a sensitive field, so that the path of a problem must not quote its keys.
+    is_in_secret: bool,
 }
 
 impl JsonEncoder {
@@ -46,7 +51,15 @@ impl JsonEncoder {
         let mut unread = Struct::default();
         for (key, value) in json.fields.iter().filter(|(key, _)| *key != "@type") {
             let Some(field) = message.field_named(key) else {
-                self.report(&child(path, shown_name(key)), StructFault::UnknownField);
+                // In YAML, a comma in a secret starts a key without a value.
+                let may_be_secret =
+                    self.is_in_secret || (is_null(value) && message.has_sensitive_field());
+                let name = if may_be_secret {
+                    HIDDEN_NAME
+                } else {
+                    shown_name(key)
+                };
+                self.report(&child(path, name), StructFault::UnknownField);
                 unread.fields.insert(key.clone(), value.clone());
                 continue;
             };
@@ -66,7 +79,11 @@ impl JsonEncoder {
             let result = if encoded.iter().any(|(other, _)| is_rival(other)) {
                 Err(StructFault::Invalid("excludes another field that is set"))
             } else {
-                self.field(field, value, path)
+                let was_in_secret = self.is_in_secret;
+                self.is_in_secret |= field.is_sensitive;
+                let bytes = self.field(field, value, path);
+                self.is_in_secret = was_in_secret;
+                bytes
             };
             match result {
                 Ok(bytes) => encoded.push((field, bytes)),
@@ -152,7 +169,8 @@ impl JsonEncoder {
         };
         let mut out = Vec::new();
         for (key, value) in &json.fields {
-            let path = entry_path(path, key);
+            let shown_key = if self.is_in_secret { HIDDEN_NAME } else { key };
+            let path = entry_path(path, shown_key);
             let key = Value::from(key.clone());
             let mut bytes = Vec::new();
             for (number, part) in [(1, &key), (2, value)] {
@@ -298,6 +316,6 @@ fn shown_name(key: &str) -> &str {
     if (1..=MAX_NAME).contains(&key.len()) && key.bytes().all(is_in_name) {
         key
     } else {
-        "(a name)"
+        HIDDEN_NAME
     }
 }

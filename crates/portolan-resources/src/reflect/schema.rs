@@ -10,6 +10,8 @@ use portolan_types::prost_types::{
 };
 use prost::Message as _;
 
+use super::sensitive::is_sensitive_field;
+
 pub(super) const ANY: &str = "google.protobuf.Any";
 
 /// Protobuf decoders have the same limit for nested messages, so Envoy rejects a deeper resource.
@@ -44,6 +46,8 @@ pub(super) struct Field {
     pub(super) number: u32,
     pub(super) kind: Type,
     pub(super) is_repeated: bool,
+    /// Whether its values are secrets, at any depth.
+    pub(super) is_sensitive: bool,
     /// The position of its oneof in the message.
     pub(super) oneof: Option<i32>,
     /// The full name of its message or enum.
@@ -73,11 +77,17 @@ impl Schema {
         for message in messages {
             let name = format!("{scope}.{}", message.name());
             self.declare(&name, message.nested_type, message.enum_type);
-            let mut fields: Vec<_> = message.field.iter().map(Field::new).collect();
+            let mut fields = Vec::new();
+            for field in &message.field {
+                fields.push(Field::new(&name, field));
+            }
             fields.sort_by_key(|field| field.number);
             let declared = MessageType {
                 name: name.clone(),
-                is_map_entry: (message.options.as_ref()).is_some_and(MessageOptions::map_entry),
+                is_map_entry: message
+                    .options
+                    .as_ref()
+                    .is_some_and(MessageOptions::map_entry),
                 fields,
             };
             self.messages.insert(name, declared);
@@ -91,6 +101,10 @@ impl MessageType {
             .fields
             .binary_search_by_key(&number, |field| field.number);
         position.ok().map(|at| &self.fields[at])
+    }
+
+    pub(super) fn has_sensitive_field(&self) -> bool {
+        self.fields.iter().any(|field| field.is_sensitive)
     }
 
     /// JSON has a name as in the schema, or in lower camel case.
@@ -115,12 +129,13 @@ impl MessageType {
 }
 
 impl Field {
-    fn new(field: &FieldDescriptorProto) -> Self {
+    fn new(message_name: &str, field: &FieldDescriptorProto) -> Self {
         Self {
             name: field.name().to_owned(),
             number: field.number().unsigned_abs(),
             kind: field.r#type(),
             is_repeated: field.label() == Label::Repeated,
+            is_sensitive: is_sensitive_field(&format!("{message_name}.{}", field.name())),
             oneof: field.oneof_index,
             type_name: field.type_name().trim_start_matches('.').to_owned(),
         }
