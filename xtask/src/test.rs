@@ -20,7 +20,11 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         .strip_prefix("cargo ")
         .filter(|rest| !rest.contains('\n'));
     let arguments = arguments.context("the test command of README.md is not one call of cargo")?;
-    let mut cargo = workspace.cargo(arguments.split_whitespace());
+    // The arguments after `--` shorten the report of the tests, and this gate needs the long one.
+    let cargo_arguments = arguments
+        .split_whitespace()
+        .take_while(|argument| *argument != "--");
+    let mut cargo = workspace.cargo(cargo_arguments);
     // These options change only the report: all programs run, and the gate `conformance` needs the names of their tests.
     cargo.args(["--no-fail-fast", "--", "--format", "pretty"]);
     // Without this variable, the slow random tests run only a share of their cases.
