@@ -24,9 +24,6 @@ mod from_go_control_plane {}
 #[doc = include_str!("../../docs/guide/message-types.md")]
 mod message_types {}
 
-#[doc = include_str!("../../docs/guide/multi-tenant-gateway.md")]
-mod multi_tenant_gateway {}
-
 #[doc = include_str!("../../docs/guide/own-data-plane.md")]
 mod own_data_plane {}
 
@@ -39,8 +36,8 @@ mod service_mesh {}
 #[doc = include_str!("../../docs/reference/metrics.md")]
 mod metrics {}
 
-#[doc = include_str!("../../docs/guide/steering.md")]
-mod steering {}
+#[doc = include_str!("../../docs/guide/sources.md")]
+mod sources {}
 
 #[doc = include_str!("../../docs/guide/tls-and-admission.md")]
 mod tls_and_admission {}
