@@ -9,9 +9,6 @@ mod access_rules {}
 #[doc = include_str!("../../docs/guide/caches.md")]
 mod caches {}
 
-#[doc = include_str!("../../docs/guide/clients.md")]
-mod clients {}
-
 #[doc = include_str!("../../docs/guide/explain.md")]
 mod explain {}
 

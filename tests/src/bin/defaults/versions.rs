@@ -1,4 +1,4 @@
-//! The differences between versions of Envoy that `docs/guide/envoy-versions.md` states.
+//! The differences between versions of Envoy that `docs/guide/clients.md` states.
 
 use std::fs;
 use std::path::Path;

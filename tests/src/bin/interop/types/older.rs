@@ -1,4 +1,4 @@
-//! The checks that need a newer Envoy than the oldest tested one. `docs/guide/envoy-versions.md` lists them for users.
+//! The checks that need a newer Envoy than the oldest tested one. `docs/guide/clients.md` lists them for users.
 //!
 //! Such a check also runs with an older Envoy. It must then fail, and for the stated reason.
 
