@@ -12,31 +12,39 @@ use portolan_files::Reader;
 use crate::print::short;
 use crate::proxies::{External, Proxies, SkippedCheck, read_bootstrap};
 
+pub(crate) const HEADING: &str = "Reading files";
+
 /// How files are read.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = limits())]
 pub(crate) struct FileOptions {
     /// The type of resources without `@type`: Cluster, or a full name.
     #[arg(long = "type", value_name = "TYPE")]
+    #[arg(help_heading = HEADING)]
     default_type: Option<String>,
     /// A descriptor set with further types: protoc --include_imports --descriptor_set_out=FILE.
     #[arg(long, value_name = "FILE")]
+    #[arg(help_heading = HEADING)]
     descriptors: Vec<PathBuf>,
     /// A resource that clients get from elsewhere, for instance from their bootstrap: Cluster=control_plane. Without a
     /// name: all resources of this type.
     #[arg(long, value_name = "TYPE[=NAME]", value_parser = external)]
+    #[arg(help_heading = HEADING)]
     external: Vec<External>,
     /// The bootstrap of the proxies. The checks and --envoy take its static clusters and secrets, and its limit for regular
     /// expressions.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| read_bootstrap(path).map(|(_, bootstrap)| Arc::new(bootstrap)))]
+    #[arg(help_heading = HEADING)]
     bootstrap: Option<Arc<Bootstrap>>,
     /// Turn off a check that reports an error for a valid configuration: structure=cipher_suites. KIND is the word in brackets,
     /// and FIELD the last field in the message. Without a field: all checks of this kind.
     #[arg(long, value_name = "KIND[=FIELD]", value_parser = skipped_check)]
+    #[arg(help_heading = HEADING)]
     skip_check: Vec<SkippedCheck>,
     /// Ignore the files and folders whose name, or whose path in the directory, matches this glob: 'kustomization.yaml',
     /// 'drafts', 'edge/*.old.yaml'.
     #[arg(long, value_name = "GLOB", value_parser = pattern)]
+    #[arg(help_heading = HEADING)]
     pub(crate) exclude: Vec<Pattern>,
 }
 

@@ -2,17 +2,21 @@
 
 use clap::{Arg, Command};
 
-use crate::{operate, remote};
+use crate::{files, operate, remote};
 
 const INTRODUCTION: &str = "\
 # The command
 
-This page is the output of `portolan reference`. [Running `portolan serve`](../guide/production.md) and the
+This page is the output of `portolan reference`. [Deploying](../operate/deploy.md) and the
 [runbook](../operate/rollback.md) show the commands in use.
 ";
 
 /// The headings whose flags several subcommands have, with an introduction. The page lists these flags once.
-const SHARED: [(&str, &str); 2] = [
+const SHARED: [(&str, &str); 3] = [
+    (
+        files::HEADING,
+        "[Files](../guide/files.md) describes their content.",
+    ),
     (
         remote::HEADING,
         "These subcommands work with any control plane that serves the fleet page, over HTTP/1.1 or HTTP/2.",
