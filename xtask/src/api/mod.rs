@@ -1,6 +1,9 @@
 //! Gate: the released API is unchanged, and `docs/internals/api/` lists the present one, so that a review shows each change.
 //!
 //! `--bless` rewrites only these listings. The promises of the releases are in [`RELEASED`], and only grow.
+//!
+//! The guard also rejects a looser bound or a renamed type. That is why `WaitReport` is an alias of `Rollout`, and why new findings
+//! have the kind `Structure` instead of lengthening `FindingKind::ALL`.
 
 mod promises;
 mod rustdoc;

@@ -1,4 +1,10 @@
 //! `POST /api/v1/commands/{command}`: the only routes that change something.
+//!
+//! The preview of `rollback --all` compares only the served configurations, and not those that nodes keep. The preview of
+//! `release-quarantine` has no difference for several groups, or for a part that is withheld only from some client versions.
+//!
+//! A NACKed secret fails no command if only an earlier listener in the history names it. Envoy stays subscribed to that secret until
+//! this listener has drained.
 
 mod access;
 mod deletions;

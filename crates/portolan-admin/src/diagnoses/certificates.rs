@@ -1,4 +1,6 @@
 //! The certificates that have expired or soon will: those in the secrets of the groups, and that of the server.
+//!
+//! A chain expires with its first certificate, and a bundle of authorities with its last one.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,7 @@
 //! The nodes that lack an extension which the configuration of their group uses.
+//!
+//! Envoy's list of its extensions is incomplete, so only a table of fields counts as a use. The search runs when an operator reads the
+//! status, so the warning has no metric. It misses a configuration that only canaries have, and sources other than the snapshot cache.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};

@@ -2,6 +2,9 @@
 //!
 //! Say a publication at 10:00 changes the RBAC filter of the listener `in`. Envoy ACKs it at once, but its open connections keep the old
 //! filter until they close. No client reports the end of that, so the group has a note until the drain time has passed, at 10:10.
+//!
+//! The server finds drains when an operator reads the status, so it misses those from before a restart, those that eight further
+//! configurations have followed, and those of a rollout that starts and fails between two readings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Mutex;

@@ -1,4 +1,10 @@
 //! `GET /api/v1/groups/{name}/history` and below: the configurations of a group, and the differences between them.
+//!
+//! The server computes differences from redacted JSON, so that no path reveals a part of a secret. It computes drains from the encoded
+//! listeners, because a changed key drains connections although its redacted form is the same.
+//!
+//! If the source reverts a quarantined part during a rollback, `history` can mark the new model `reached only some nodes` before its
+//! release.
 
 mod difference;
 mod drains;

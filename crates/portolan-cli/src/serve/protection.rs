@@ -2,6 +2,9 @@
 //!
 //! A folder vanishes through a wrong mount or a rename, and a file is blank while a program writes it. Neither shows that an
 //! operator wants to delete anything.
+//!
+//! Without `--store`, or if 0.1.1 or earlier wrote the store, a folder that is missing at the start is not known to have existed. The
+//! loss of resources that the store omits for their secrets is not noticed either.
 
 use std::any::Any;
 use std::collections::{BTreeMap, HashMap};

@@ -1,4 +1,8 @@
 //! The names and wildcards that a client subscribes to.
+//!
+//! If a client unsubscribes from a name, an alias or a glob, and still matches the resource by another one, the server re-sends the
+//! resource, because the client may have deleted it. If a client NACKs the removal of a resource that it subscribed to by an alias, the
+//! server does not repeat this removal.
 
 mod fingerprint;
 mod name_set;

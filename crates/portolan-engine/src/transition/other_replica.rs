@@ -6,6 +6,9 @@
 //!
 //! Suppose the history has `{v1}`, `{v2}` and `{v3}`. The search starts from `{v3}`, and tries `{v2, v3}` and `{v1, v2, v3}`. It then
 //! starts from `{v2}`, and tries `{v1, v2}`.
+//!
+//! If a SotW client has an unknown version of clusters and the history has removed EDS clusters, the server waits one second for a late
+//! publication with that version. It then delays the removal of those clusters whose endpoints the client subscribes to.
 
 use alloc::vec::Vec;
 

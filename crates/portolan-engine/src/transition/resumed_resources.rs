@@ -5,6 +5,12 @@
 //!
 //! Suppose the publication has the clusters `a` and `b`, and a delta client lists `a` in a version from the history, and `c` in a version
 //! that the server has never seen. Its set then has the old `a`, no `b`, and a pending `c`.
+//!
+//! - An Envoy may have a listener without its route configuration. While newer routes are delayed, the server sends those that it
+//!   permitted on the previous stream. It does not if their clusters may have been lost with that stream, or if the client has newer
+//!   routes from another replica.
+//! - A delta Envoy does not list the valid clusters of a NACKed response. While the removal of such a cluster is delayed, the server
+//!   re-sends it alone, so that Envoy ACKs it and a later stream can remove it.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

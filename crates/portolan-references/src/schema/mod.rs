@@ -1,6 +1,9 @@
 //! A table of the fields in Envoy's messages that can contain references.
 //!
 //! `tests.rs` compares each entry with the schema of `portolan-types`.
+//!
+//! The reader follows the table to a depth of 64, and skips all other fields. The test fails if a listed message gets a field that
+//! could contain a reference.
 
 mod cluster;
 mod code;

@@ -1,5 +1,9 @@
 //! Limits how many streams start at the same time. If all clients reconnect at once, they would otherwise delay each
 //! other and the streams that are already open.
+//!
+//! A start lasts until the transport has taken the first response, and at most a second, because a slow connection uses little CPU
+//! time. The size of that response is unknown before it is built, so a stream counts with the size of the previous one. One address can
+//! use three quarters of both limits, because a lower share would slow down a fleet behind one proxy.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -2,6 +2,12 @@
 //!
 //! Envoy quotes values of the resources that it rejects, such as an API key that occurs twice. Private keys are recognized by their
 //! content. Other secrets are known only by their field, which needs the schema of `portolan-files`.
+//!
+//! That schema would add its crates to each build, so `ControlPlane` and `Admin` pass the search to a hidden hook. Types from
+//! `--descriptors` are searched only by content.
+//!
+//! The values come from the NACKed response, because a later publication may lack them. The server searches only the resources that the
+//! text lists, and each version once. It reads 8 KiB of the text, or the limit of `with_nack_text` if that is higher.
 
 use std::collections::HashMap;
 use std::fmt;
