@@ -1,5 +1,18 @@
 //! Generates `portolan-types` from the pinned schema, the validation rules of `portolan-consistency`, the further types of
 //! `portolan-files`, and the stubs of the testbed's service. Run it with `cargo xtask codegen [--check]`.
+//!
+//! It has five steps:
+//!
+//! 1. Downloads the package with cargo from the configured registry, using a temporary manifest in `target/codegen`, and verifies its
+//!    checksum. The archive is read in memory.
+//! 2. Parses and links all files in pure Rust. Relative names are made absolute first, because the linker searches them in all files,
+//!    and would sometimes find an unrelated package.
+//! 3. Assigns the packages to the core set and the features (`xtask/codegen/src/families.rs`). Each feature compiles its own packages
+//!    and their dependencies, so no feature implies another. No code is generated for packages with only options.
+//! 4. Generates one file per package with clients and servers, the module tree, and `descriptors.bin`, which contains the linked schema
+//!    with options but without comments.
+//! 5. Writes the validation rules of all messages as tables to `crates/portolan-consistency/src/schema/generated`. An unknown kind of
+//!    rule is an error.
 
 mod additions;
 mod documentation;

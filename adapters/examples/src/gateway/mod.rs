@@ -1,6 +1,20 @@
 //! A gateway for custom resources of the kind `Route`, and the `EndpointSlice`s of their services.
 //!
 //! `route-crd.yaml` defines the kind, and `role.yaml` has the permissions of the gateway.
+//!
+//! The gateway writes a state to each route:
+//!
+//! | state | meaning |
+//! |---|---|
+//! | `Accepted` | each connected proxy has ACKed it; `status.acceptedBy` has their number. Requests get 503 if the Service has no endpoint with a port `http` |
+//! | `Pending` | no proxy is connected, or some have not ACKed it yet |
+//! | `Invalid` | the gateway leaves it out, so its requests take the next route that matches. The other routes are not affected |
+//! | `Rejected` | a proxy has NACKed it, for example because a regular expression is too large. That proxy takes no other change of the routes until you correct it. Envoy names only the expression, so each route that changes meanwhile is `Rejected` too |
+//!
+//! If a status cannot be written, the gateway logs a warning, tries again, and continues to serve. The numbers are those of one
+//! process, so only one replica may write them. The example turns off the mass deletion guard, so deleting all routes takes effect. A
+//! cluster has the name of its Service, so give the static clusters of your bootstrap names that no Service can have, such as
+//! `control_plane`.
 
 mod status;
 mod translator;

@@ -26,6 +26,23 @@
 //! state. The testbed can create listeners, clusters, route configurations and endpoints. It serves encoded resources
 //! of a harness unchanged, valid or not. Versions that a harness sets are labels: responses show them in `version_info`
 //! and `system_version_info`, but they neither cause nor prevent a response.
+//!
+//! # The command `status`
+//!
+//! The status is JSON. Without a node, `status` prints `{"nodes": [...]}` with one such object for each node that has a state or a
+//! stream:
+//!
+//! | field | value |
+//! |---|---|
+//! | `node` | the node id |
+//! | `served` | for each type, its label, or the version of its content if it has no label; `null` if the node has no state |
+//! | `streams[].id`, `.service`, `.variant` | the stream, its service (`envoy.service.…`), `sotw` or `delta` |
+//! | `streams[].settled` | whether the client has received the current state and answered all responses with an ACK or a NACK |
+//! | `streams[].types[].type` | `LDS`, `CDS`, `RDS`, `EDS`, or the type URL of another subscribed type |
+//! | `.wildcard`, `.names` | whether the subscription has a wildcard, and its number of names |
+//! | `.sent`, `.accepted` | the version of the last response, and of the last ACKed response, or `null` |
+//! | `.pending` | whether the last response has no ACK or NACK yet |
+//! | `.rejected` | `null`, or `version`, `code` and `message` of the NACK |
 
 mod adapter;
 mod error;
