@@ -2,6 +2,8 @@
 //!
 //! A watch alone proves nothing, because it can be silent or behind. So a regular *check* reads the latest revision, and is
 //! complete when the watch has reached this revision.
+//!
+//! `grpc-proxy` sends no progress notifications, so after 2 s a transaction compares the keys instead.
 
 use std::time::Duration;
 

@@ -3,6 +3,14 @@
 //! Each node that was connected when the step began has a *seat*. A seat is *steady* while that connection lasts, or when a successor
 //! has soaked. Replicas only add up numbers, because a successor can have another id and another replica. The seats of a replica that
 //! stops remain in its last report, so a restart forgets no lost canary.
+//!
+//! | during the step | the step |
+//! |---|---|
+//! | a canary reconnects, or its pod is replaced | waits until the successor has soaked, on any replica, and gets a second soak time for that |
+//! | a canary leaves without a successor | adds no node that existed before, times out, and names the lost canaries |
+//! | canaries or their successors leave again, three times in all | fails at once, if that is at least half of its seats and three times the rate of the other nodes |
+//! | the other nodes come and go too | tolerates as many lost canaries as their rate explains, and always one in 50 |
+//! | there are no other nodes | tolerates the loss of half of its canaries, because waiting protects no further node |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! A health check for rollouts that compares the load reports of canaries and other nodes.
+//!
+//! A call uses only reports whose interval began after it, so it takes two intervals. Load balancers are uneven, so missing requests
+//! are measured against each node's own rate of the last five minutes. In the first 15 s of a node's reports, that rate is unknown, and
+//! the canaries must lose about 60 % of their requests instead of a third.
 
 mod errors;
 mod sample;
