@@ -1,7 +1,8 @@
 //! The caches of the Portolan xDS control plane.
 //!
-//! A cache stores the data between a publisher and a server. The server opens a view for each stream, and loads the
-//! newest publication when it can send a response. Caches that you can write to consist of a writer and a reader.
+//! Your program writes resources to a cache, and an xDS server reads them. Call `split` on a cache, keep the writer, and pass the
+//! reader to the server. Each write that changes something is a *publication*. The server opens a *view* of the cache for each
+//! stream, and loads the newest publication when it can send a response.
 //!
 //! | cache | written data | clients |
 //! |---|---|---|
@@ -38,11 +39,11 @@
 //!
 //! # Cost of publishing
 //!
-//! The cost does not depend on the number of streams. [`set`](SnapshotCacheWriter::set) only replaces a pointer and
-//! queues the group. [`upsert`](LinearCacheWriter::upsert) queues the changed name if a client is subscribed to it. A
-//! task of the server then wakes the streams in small batches ([`Source::announce`](portolan_core::Source::announce)).
-//! It wakes only the streams that subscribe to a changed resource. A stream is woken only once until it loads, and it always loads the newest publication. A slow client therefore
-//! skips publications, but does not delay the publisher.
+//! The cost does not depend on the number of streams. [`set`](SnapshotCacheWriter::set) only replaces a pointer and queues the
+//! group. [`upsert`](LinearCacheWriter::upsert) queues the changed name if a client is subscribed to it. A task of the server then
+//! wakes the streams in small batches ([`Source::announce`](portolan_core::Source::announce)). It wakes only the streams that
+//! subscribe to a changed resource. A stream is not woken again before it has loaded a publication, and it always loads the newest
+//! one. A slow client therefore skips publications, but does not delay the publisher.
 //!
 //! # Locks and panics
 //!

@@ -199,7 +199,7 @@ impl XdsServerBuilder {
 
     /// Limits the number of open streams. Further streams get the status `RESOURCE_EXHAUSTED`. Default: no limit.
     ///
-    /// At the limit, a new stream replaces one that has sent no request for a second since it opened. Otherwise the first
+    /// At the limit, a new stream replaces one that has been open for a second without a first request. Otherwise the first
     /// request has no deadline, because an Envoy without subscriptions sends none. At most 16,384 streams can wait for their
     /// first request; a further one replaces the oldest of the address that has the most.
     pub fn with_max_streams(mut self, max: usize) -> Self {
@@ -207,8 +207,8 @@ impl XdsServerBuilder {
         self
     }
 
-    /// Limits how many streams start at the same time. Default: 64. A stream starts until the transport has taken its first
-    /// response, for at most a second.
+    /// Limits how many streams start at the same time. Default: 64. A stream counts as starting until the transport has taken its
+    /// first response, and for at most a second.
     ///
     /// If all clients reconnect at once, the others wait, so that updates of open streams are not delayed. Clients without
     /// resources start first, since they serve no requests until then. Addresses and their connections are served round-robin, and one
@@ -245,7 +245,7 @@ impl XdsServerBuilder {
     }
 
     /// Limits the memory for requests that have not arrived completely, in bytes. Default: 256 MiB. One connection can use a
-    /// quarter of it, and always one request of the [largest size](Self::with_max_request_size).
+    /// quarter of it, or more if that is needed for one request of the [largest size](Self::with_max_request_size).
     ///
     /// First requests can use half of it, so that open streams do not wait for new ones. Each connection also has 1/2048 of
     /// this size for itself, by default 128 KiB. So a request with Envoy's node does not wait for other clients.
@@ -281,7 +281,8 @@ impl XdsServerBuilder {
     /// Closes each stream at a random age in this range, so that clients are balanced anew between replicas. Default:
     /// streams have no maximum age.
     ///
-    /// The client reconnects, but to another replica only if its connection closes too, see [`XdsServer::transport`].
+    /// The client then opens a new stream. It can reach another replica only if its connection closes too, see
+    /// [`XdsServer::transport`].
     pub fn with_max_stream_age(mut self, ages: RangeInclusive<Duration>) -> Self {
         self.config.max_stream_age = Some(ages);
         self

@@ -245,8 +245,9 @@ impl XdsServer {
     /// `is_meant` receives each discovery stream, LRS stream and `Fetch` call that has sent its node, with the values that
     /// admission has attached so far. Clients reconnect, so change your [`Admission`](crate::Admission) check first to keep them out.
     ///
-    /// A stream that has not started yet has no group. Unless the error is [`unavailable`](StreamError::unavailable), each such
-    /// stream therefore passes admission again before its first response. The result does not count these streams.
+    /// A stream that has not started yet has no group, so `is_meant` may miss it. Unless the error is
+    /// [`unavailable`](StreamError::unavailable), each such stream therefore passes admission again before its first response. The
+    /// result does not count these streams.
     ///
     /// ```
     /// use portolan_core::StreamError;

@@ -20,7 +20,7 @@ use crate::sources::Sources;
 
 /// Configures and starts a [`ControlPlane`]. Created by [`ControlPlane::builder`].
 ///
-/// Each call changes the defaults, or the result of earlier calls. The first group of methods adds your own code. The
+/// Each setting has a default, so you can call `start` at once. The first group of methods adds your own code. The
 /// methods with a closure change the other settings of one part:
 ///
 /// | method | settings |
@@ -149,7 +149,7 @@ where
     /// - has a field that [Envoy would reject](crate::consistency::schema), or a regular expression above `regex_limit`, or
     /// - deletes most resources, [virtual hosts or filter chains](crate::translator::MassDeletionGuard::with_hosts_and_chains).
     ///
-    /// The call replaces earlier checks and an earlier guard, and later calls replace its own. If resources refer to clusters
+    /// This method replaces the checks and the guard that you have set before it. If resources refer to clusters
     /// of your bootstrap, declare these with [`with_checks`](Self::with_checks) afterwards:
     ///
     /// ```
@@ -175,7 +175,7 @@ where
     ///
     /// The fleet page, the metrics and transitions include the resources of the source. Gates, steering and
     /// [`Publisher::wait`](crate::translator::Publisher::wait) only act on those of the translator. If the translator adds a
-    /// resource of one of these types, no client receives it, and the checks have a finding.
+    /// resource of one of these types, no client receives it, and the checks report `served-elsewhere`.
     ///
     /// ```
     /// use portolan::cache::LinearCache;

@@ -44,7 +44,7 @@ impl crate::testing::Translation {
     /// requests, pass the [`snapshot`](Self::snapshot) to an [`Evaluator`](portolan_explain::Evaluator).
     ///
     /// # Errors
-    /// The URL is invalid, or the outcome is unknown. So no assertion holds by accident.
+    /// The URL is invalid, or the outcome is unknown. An unknown outcome is an error so that no assertion passes by accident.
     pub fn explain(
         &self,
         url: &str,

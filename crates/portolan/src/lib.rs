@@ -71,7 +71,7 @@
 //! | deny clients | [`Admission`], [`AdmissionRequest`], [`StreamError`] |
 //! | choose a cache | [`SnapshotCache`], [`LinearCache`], [`OnDemandCache`], [`MuxCache`] |
 //!
-//! The [`prelude`] imports the most common ones, and the setters of the builders.
+//! The [`prelude`] imports the most common of these items, and the traits with setters for Envoy's messages, such as `with_tls`.
 //!
 //! # Choosing a cache
 //!
@@ -116,8 +116,8 @@
 //!
 //! # Connecting Envoy
 //!
-//! Save this bootstrap as `envoy.yaml`, and run `envoy -c envoy.yaml`. [`build::bootstrap`] creates
-//! others, with TLS, SotW, or a stream for each type.
+//! Save this bootstrap as `envoy.yaml`, and run `envoy -c envoy.yaml`. [`build::bootstrap`] creates such a bootstrap in a program,
+//! also with TLS, SotW, or a stream for each type.
 //!
 //! ```yaml
 //! node: { id: envoy-1, cluster: edge }

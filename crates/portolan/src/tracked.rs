@@ -52,13 +52,14 @@
 //!   includes it.
 //! - Without failures, each snapshot equals the result of running all functions on one model.
 //! - Several parts of a group can add the same resource if its content is equal.
-//! - A change takes the [short debounce](crate::translator::DebounceConfig) if it affects a function that has added endpoints, or
-//!   one whose value such a function reads.
+//! - Changes of endpoints have a [shorter debounce](crate::translator::DebounceConfig). A change counts as one if it affects a
+//!   function that has added endpoints before, or a part whose value that function reads.
 //!
 //! # Failures
 //!
-//! A *piece* is a resource, a virtual host in a route configuration, or a filter chain in a listener. A held piece keeps its published
-//! version, or is left out if it has none.
+//! A *piece* is a resource, a virtual host in a route configuration, or a filter chain in a listener. After a failure, a group
+//! *holds* some pieces: each of them keeps its published version, or is left out if it has none. A piece is *above* another one if
+//! a request passes it first, as a listener is above its routes.
 //!
 //! | cause | the group holds |
 //! |---|---|
@@ -68,7 +69,7 @@
 //! | hosts have an equal domain, or filter chains an equal match | those that did not have it in the last snapshot |
 //! | two parts add different resources with one name | this resource; both parts get an error |
 //! | a listener, a route configuration or a piece of one is kept | the changes above and below it, so that a route is never published without its access rule |
-//! | a held host or chain exchanges names with another one | that one too |
+//! | a domain or a match moves between a held host or chain and another one | both |
 //! | a change of a [named](Reader::name_virtual_host) host or chain is held | the other hosts and chains that its part names |
 //! | a new version refers to a resource that is missing during a failure | the referring piece |
 //! | a kept piece refers to a resource that the model has removed | the removed resource |
@@ -78,17 +79,18 @@
 //! Everything else is published, and `edit` and `publish` return `Ok`. [`PartStatus`], the
 //! [report](crate::translator::PublishReport::failed_parts), the fleet page and a metric show the failure. A finding is an error of
 //! the part that [names](Reader::name_virtual_host) the piece, or else of the part that adds its resource. Your own gates and the
-//! mass deletion guard otherwise deny a whole snapshot.
+//! mass deletion guard do not hold single pieces, but deny the whole snapshot.
 //!
 //! - **Kept pieces stay without a time limit**, so a revoked permission waits behind the failure of its piece. To prevent
 //!   that, [handle the error](Reader::include_value).
 //! - **The names of a piece that is left out reach no other tenant.** If a wildcard would match them, they answer 404 or close.
 //! - **A part that has never succeeded has no resources.** After a restart without a store, proxies therefore lose the resources of
-//!   a part that fails. So they do if an object gets a new key while it is invalid.
-//! - **A new group has no published versions.** It takes the clusters, endpoints and secrets that other groups keep, and
-//!   [last good results](Reader::include_last_good), but no other listeners or routes. It publishes nothing if its own function fails,
-//!   or if it would lack a listener that other groups have because a check denies a whole resource. A group without nodes is freed as
-//!   usual, unless it keeps a listener, a route configuration or a piece of one for a failed part.
+//!   a part that fails. They also lose them if an object gets a new key while it is invalid.
+//! - **A new group has no published versions.** It takes the clusters, endpoints and secrets that other groups keep, and [last good
+//!   results](Reader::include_last_good), but no other listeners or routes. It publishes nothing if its own function fails, or if a
+//!   check denies a listener that other groups have, or its route configuration, as a whole. Its proxies may have a working version
+//!   from before a restart. A group without nodes is freed as usual, unless it keeps a listener, a route configuration or a piece
+//!   of one for a failed part.
 //! - **A deleted workload is no failure.** Return [`NoSuchGroup`](crate::translator::NoSuchGroup) from the function of its group.
 //! - **Clusters are independent of routes.** A kept route leads to the newest version of its cluster, so give a cluster a new name
 //!   when it gets a backend with other access rules.

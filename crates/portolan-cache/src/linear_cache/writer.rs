@@ -98,8 +98,8 @@ impl LinearCacheWriter {
         self.store.set_label(label.into());
     }
 
-    /// Deletes all resources and the label. Streams stay open, and clients keep their resources. The server sends
-    /// nothing until the next publication, whose generation continues. To remove the clients' resources, use
+    /// Deletes all resources and the label. Streams stay open, and clients keep their resources. The server sends nothing until the
+    /// next publication. The generations of publications do not start again. To remove the clients' resources, use
     /// [`replace_all`](Self::replace_all) without resources.
     pub fn clear(&self) {
         self.store.clear();

@@ -26,8 +26,8 @@ pub struct Clash<'a> {
 /// without a lock, and must not block. Panics are caught.
 ///
 /// For each clash, calls of `began` and `ended` alternate and never overlap. If a clash changes during a call, the task
-/// that makes this call also reports the change afterwards. Of several changes during a call, only the result is
-/// reported.
+/// that makes this call also reports the change afterwards. If it changes several times during one call, the observer gets only the
+/// final state.
 pub trait ClashObserver: Debug + Send + Sync {
     /// A clash affects a stream for the first time.
     fn began(&self, clash: &Clash<'_>);

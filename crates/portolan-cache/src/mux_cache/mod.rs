@@ -28,8 +28,8 @@ pub use self::plan::PartId;
 use self::shared::Shared;
 use self::view::MuxView;
 
-/// Combines several [`Source`]s. Each type comes from one source or from the union of several. Publishers write to the
-/// parts, since this cache stores no data of its own. Clones share the parts.
+/// Combines several [`Source`]s. Each type comes from one source or from the union of several. These sources are its *parts*.
+/// Publishers write to the parts, since this cache stores no data of its own. Clones share the parts.
 ///
 /// Any source can be a part: a cache of this crate, your own source, or another `MuxCache`.
 ///
@@ -76,8 +76,9 @@ use self::view::MuxView;
 /// # Publications
 ///
 /// Generations are specific to each stream. The generation increases when a part that the stream uses has a new
-/// publication or was cleared. A stream reads all parts at one moment. If you write endpoints to one part and then a
-/// cluster to another, no stream sees the cluster without its endpoints, unless you write continuously.
+/// publication or was cleared. A stream reads a consistent state of all parts. If you write endpoints to one part and then a
+/// cluster to another, no stream sees the cluster without its endpoints. This guarantee does not hold while writes follow each
+/// other without a pause.
 ///
 /// A part receives the events that concern it, with its own generations. Subscriptions and deliveries are passed to all
 /// parts of the type, with the version of the response. Settlements are passed to all parts that the stream uses. A

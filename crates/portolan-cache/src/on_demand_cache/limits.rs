@@ -3,8 +3,8 @@ use std::time::Duration;
 /// The limits of an [`OnDemandCache`](super::OnDemandCache), since clients can request arbitrary names.
 ///
 /// If a name is not resolved in time, or exceeds a limit, the cache logs a warning, and tries again later while a client is
-/// subscribed to the name. Until then, a previous result remains. A name without one is reported as missing, so after a restart
-/// a reconnecting client loses its resource. Choose limits within which all names of your fleet are resolved at once.
+/// subscribed to the name. Until then, a previous result remains. A name without a previous result is reported as missing, so after
+/// a restart a reconnecting client loses its resource. Choose limits within which all names of your fleet are resolved at once.
 #[derive(Clone, Copy, Debug)]
 pub struct OnDemandLimits {
     at_once: usize,
@@ -25,7 +25,7 @@ impl OnDemandLimits {
     /// Sets the maximum number of names that wait for a resolution, including running ones. Further names are reported
     /// as missing immediately. Default: 10,000.
     ///
-    /// A group can use as many of them as it leaves for the others, so one group, and thus one client, gets at most half.
+    /// One group, and thus one client, gets at most half of this number, so that it cannot lock the others out.
     #[must_use]
     pub fn with_waiting(mut self, names: usize) -> Self {
         self.waiting = names;

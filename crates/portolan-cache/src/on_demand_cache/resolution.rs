@@ -10,8 +10,8 @@ pub struct RequestedName<K> {
     pub group: K,
     /// The type.
     pub type_url: TypeUrl,
-    /// The name. For virtual hosts, this is `<route configuration>/<host>`. Both parts can contain slashes, except that
-    /// the host is what follows the last one.
+    /// The name. For virtual hosts, this is `<route configuration>/<host>`. The name of the route configuration can contain
+    /// slashes, so split at the last one.
     pub name: Name,
 }
 

@@ -49,10 +49,10 @@ impl<K: GroupKey> OnDemandCacheWriter<K> {
 
     /// Resolves all requested names again, also those that did not exist. Call it after the source of the resolver has changed.
     ///
-    /// The call returns before the resolutions end. Clients keep the previous result until then, and are only sent the resources that
-    /// differ. A [failed](Resolution::failed) resolution keeps the previous result too, and is repeated. So does one that exceeds
-    /// the [deadline](super::OnDemandLimits::with_deadline). A running resolution is followed by another as soon as it ends. Results that
-    /// are [kept](super::Keep::For) without a subscription are released.
+    /// The call returns before the resolutions end. Clients keep the previous result until then, and are only sent the resources
+    /// that differ. A [failed](Resolution::failed) resolution keeps the previous result too, and is repeated. The same applies to a
+    /// resolution that exceeds the [deadline](super::OnDemandLimits::with_deadline). A running resolution is followed by another as
+    /// soon as it ends. Results that are [kept](super::Keep::For) without a subscription are released.
     ///
     /// Costs O(requested names). These resolutions use at most half of the [concurrent ones](super::OnDemandLimits::with_at_once), so
     /// that new names do not wait for them. Further calls in the meantime add at most one resolution for each name.

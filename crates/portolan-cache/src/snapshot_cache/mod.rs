@@ -89,8 +89,8 @@ impl<H: NodeHash> SnapshotCache<H> {
 
     /// Adds a sink, which receives the progress of each stream. Default: none.
     ///
-    /// Each publication then wakes all streams of its group, unless the sink
-    /// [does without](DeliverySink::needs_every_settlement).
+    /// With a sink, each publication wakes all streams of its group, unless the sink [needs only the affected
+    /// streams](DeliverySink::needs_every_settlement).
     pub fn with_delivery_sink(mut self, sink: Arc<dyn DeliverySink<H::Key>>) -> Self {
         self.delivery_sinks.push(sink);
         self
@@ -99,15 +99,16 @@ impl<H: NodeHash> SnapshotCache<H> {
     /// Adds an observer, which is notified when a group gets its first node and loses its last one. Default: none.
     ///
     /// For each group, calls of `first_node` and `last_node_left` alternate and never overlap. If streams open or close
-    /// during a call, the task that makes this call sends the next notification afterwards. Of several changes during a
-    /// call, only the result is reported.
+    /// during a call, the task that makes this call sends the next notification afterwards. If nodes come and go several times
+    /// during one call, the observer gets only the final state.
     pub fn with_observer(mut self, observer: Arc<dyn GroupObserver<H::Key>>) -> Self {
         self.observers.push(observer);
         self
     }
 
-    /// Makes each publication wake all streams of its group. Use this if callbacks need a turn and a settlement of each
-    /// stream, also for publications that do not affect it. Waits for ACKs and the status do not need it.
+    /// Makes each publication wake all streams of its group. By default, a stream sleeps through a publication that changes none of
+    /// its resources, so its callbacks get no `turn` call and no `Settled` event. Use this method if your callbacks wait for these.
+    /// Waits for ACKs and the status do not need it.
     pub fn without_selective_waking(mut self) -> Self {
         self.is_selective = false;
         self

@@ -47,8 +47,9 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
     /// no snapshot, because clients would delete all resources that the edit does not add.
     ///
     /// No lock is held while `edit` runs. If another publication or update happens in the meantime, `edit` is called
-    /// again with the current snapshot. Its result must therefore not depend on earlier calls. This includes updates that
-    /// change nothing, so `edit` can copy data that other threads change before their own updates.
+    /// again with the current snapshot. Its result must therefore not depend on earlier calls. Even an update that changes nothing
+    /// causes this retry. So if `edit` copies shared data, and each thread calls `update` after it has changed that data, the
+    /// snapshot ends with the newest copy.
     ///
     /// ```
     /// use portolan_cache::SnapshotCache;
@@ -153,8 +154,8 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
         group.map_or_else(Vec::new, |group| group.configurations())
     }
 
-    /// Deletes the snapshot of the group. Its streams stay open, and clients keep their resources. The server sends
-    /// nothing until the next publication, whose generation continues. A group without streams is freed.
+    /// Deletes the snapshot of the group. Its streams stay open, and clients keep their resources. The server sends nothing until
+    /// the next publication. The generations of publications do not start again. A group without streams is freed.
     pub fn clear(&self, group: &K) {
         self.store.clear(group);
     }

@@ -15,8 +15,8 @@ use super::config_source;
 /// with [`RouteExt::with_rate_limit`](super::RouteExt::with_rate_limit). It allows requests if the service does not respond
 /// within 20 ms.
 ///
-/// Behind a load balancer, set [trusted hops](super::TrustedHopsExt::with_trusted_hops). With this filter and without them, Envoy
-/// trusts neither `x-forwarded-for` nor `x-forwarded-proto`.
+/// Behind a load balancer, set [trusted hops](super::TrustedHopsExt::with_trusted_hops). Without trusted hops, a connection manager
+/// with this filter trusts neither `x-forwarded-for` nor `x-forwarded-proto`.
 ///
 /// ```
 /// use portolan_resources::build;
@@ -43,10 +43,10 @@ pub fn global_rate_limit(domain: impl Into<String>, cluster: impl Into<String>) 
 
 /// An entry of a rate limit descriptor: the address of the client, with the key `remote_address`.
 ///
-/// It is the address of the connection, unless the connection manager has
-/// [trusted hops](super::TrustedHopsExt::with_trusted_hops). For this, [`http_filter_chain`](super::http_filter_chain) sets 0
-/// trusted hops if the manager has a [`global_rate_limit`]. If the filter gets there in another way, for example by ECDS, set the
-/// hops yourself, or Envoy reads the address from `x-forwarded-for`.
+/// It is the address of the connection, unless the connection manager has [trusted hops](super::TrustedHopsExt::with_trusted_hops).
+/// For this, [`http_filter_chain`](super::http_filter_chain) sets 0 trusted hops if the manager has a [`global_rate_limit`]. If the
+/// manager gets the filter in another way, for example by ECDS, set the hops yourself, or Envoy reads the address from
+/// `x-forwarded-for`.
 #[must_use]
 pub fn limit_by_address() -> Action {
     action(ActionSpecifier::RemoteAddress(RemoteAddress {}))

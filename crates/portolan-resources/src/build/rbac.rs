@@ -76,8 +76,9 @@ pub fn authenticated(name: impl Into<String>) -> Principal {
 /// connection (`direct_remote_ip`). Behind a load balancer, that is the address of the load balancer, so set
 /// [trusted hops](super::TrustedHopsExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`).
 ///
-/// In other places, such as the override of a route, the trusted hops are not known, so both addresses must be in the range.
-/// To deny a range there, or to allow one behind a load balancer, create the `Principal` with one of these two fields.
+/// In other places, such as the override of a route, the builders do not know the trusted hops. The principal then matches only if
+/// both the address of the connection and the forwarded address are in the range. To deny a range there, or to allow one behind a
+/// load balancer, create the `Principal` with `direct_remote_ip` or `remote_ip` yourself.
 #[must_use]
 pub fn remote_range(address: IpAddr, prefix_length: u8) -> Principal {
     let range = CidrRange {

@@ -16,8 +16,8 @@ pub fn tcp_proxy(name: impl Into<String>, cluster: impl Into<String>) -> Filter 
 
 /// Like [`tcp_proxy`], but splits the connections between clusters, in proportion to their weights.
 ///
-/// Envoy NACKs an empty list, and unlike in a [`weighted_route`](super::weighted_route) also a weight of 0. A change of the weights
-/// replaces the filter chain, so Envoy closes its connections after the drain time.
+/// Envoy NACKs an empty list. Unlike in a [`weighted_route`](super::weighted_route), it also NACKs a weight of 0. A change of the
+/// weights replaces the filter chain, so Envoy closes its connections after the drain time.
 #[must_use]
 pub fn weighted_tcp_proxy<S: Into<String>>(
     name: impl Into<String>,

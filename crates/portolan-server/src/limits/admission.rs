@@ -123,8 +123,8 @@ impl<'a> AdmissionRequest<'a> {
     /// Passes a result of the check on, such as the tenant of the client. If the check succeeds, the node hash, the observers
     /// of groups, the callbacks and later checks of the stream read the value with [`Peer::extension`].
     ///
-    /// A value replaces an earlier one of its type. Only callbacks and later checks see a value from the check of a further
-    /// request, because the group and the status of the stream exist by then.
+    /// A value replaces an earlier one of its type. If you attach a value while you check a later request, only callbacks and later
+    /// checks see it, because the stream already has its group.
     pub fn attach<T: Send + Sync + 'static>(&self, value: T) {
         let mut attached = lock(self.attached);
         let peer = attached.take().unwrap_or_else(|| self.peer.clone());

@@ -20,7 +20,7 @@ pub(crate) struct Refusals {
     counter: RefusalCounter,
 }
 
-/// Refusals that follow each other so closely that a client may still be waiting.
+/// The connections that the server has refused recently. Their clients may still be trying to connect.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RefusedConnections {

@@ -2,7 +2,7 @@ use std::time::Instant;
 
 use portolan_core::Generation;
 
-/// A turn of a stream: it loads a publication and checks it for changes.
+/// Describes one *turn*, in which a stream loads a publication and compares it with the resources that it has sent.
 #[derive(Clone, Copy, Debug)]
 pub struct TurnInfo {
     pub(crate) generation: Generation,

@@ -164,11 +164,11 @@ impl Incoming {
     /// Limits the number of connections. Default: seven eighths of the file descriptors that the process may open, so that
     /// some are left for everything else. Raise the soft limit of the process (`ulimit -n`) for more.
     ///
-    /// At the limit, a new connection replaces one with an unfinished handshake: the oldest of the address that has the most.
-    /// With [`XdsServer::serve`](crate::XdsServer::serve), this includes each connection that never had an admitted discovery
-    /// or LRS stream, even if it uses other services. If there is none, the server
-    /// closes the new connection at once, so that its client tries another replica. The log and the metric
-    /// `portolan_connections_refused_total` report that, and with `XdsServer::serve` the fleet page does too.
+    /// At the limit, a new connection replaces one with an unfinished handshake: the oldest of the address that has the most. With
+    /// [`XdsServer::serve`](crate::XdsServer::serve), it can also replace each connection that never had an admitted discovery or
+    /// LRS stream, even if it uses other services. If no connection can be replaced, the server closes the new connection at once,
+    /// so that its client tries another replica. The log and the metric `portolan_connections_refused_total` report that, and with
+    /// `XdsServer::serve` the fleet page does too.
     pub fn with_max_connections(mut self, max: usize) -> Self {
         self.max_connections = max;
         self

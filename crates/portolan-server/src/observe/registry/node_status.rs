@@ -184,7 +184,8 @@ impl StreamStatus {
         self.progress.answers.rejects_only_draining(type_url)
     }
 
-    /// The newest publication on which the stream settled, or up to which nothing has affected it since.
+    /// The newest publication for which the client has ACKed or NACKed all responses. Later publications count too if they changed
+    /// nothing for this stream.
     #[must_use]
     pub fn settlement(&self) -> Option<Settlement> {
         self.progress.settlement
