@@ -2,6 +2,8 @@
 //!
 //! Envoy's list of its extensions is incomplete, so only a table of fields counts as a use. The search runs when an operator reads the
 //! status, so the warning has no metric. It misses a configuration that only canaries have, and sources other than the snapshot cache.
+//!
+//! Filters with `is_optional` and the parts of matchers do not count. gRPC clients list no extensions, so they get no warning.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};

@@ -11,6 +11,9 @@ use super::sealed::Sealed;
 /// these messages set a header, Envoy applies the outermost one last. It rejects changes of `host` and of names that start with
 /// `:`. gRPC ignores these settings.
 ///
+/// Envoy writes the header `server` afterwards. Set that one with `server_name` and `server_header_transformation` of the
+/// connection manager.
+///
 /// ```
 /// use portolan_resources::build;
 /// use portolan_resources::build::setters::*;
