@@ -106,7 +106,7 @@ impl<H: NodeHash> SnapshotCache<H> {
         self
     }
 
-    /// Makes each publication wake all streams of its group. By default, a stream sleeps through a publication that changes none of
+    /// Makes each publication wake all streams of its group. Otherwise, a stream sleeps through a publication that changes none of
     /// its resources, so its callbacks get no `turn` call and no `Settled` event. Use this method if your callbacks wait for these.
     /// Waits for ACKs and the status do not need it.
     pub fn without_selective_waking(mut self) -> Self {
