@@ -40,10 +40,10 @@ impl OnDemandLimits {
         self
     }
 
-    /// Sets the time after which a name is reported as missing if it is not resolved. Default: 4 s. This is less than
-    /// the 5 s after which Envoy fails a request that waits for an on-demand cluster.
+    /// Sets the time after which a lookup fails. Default: 4 s. This is less than the 5 s after which Envoy fails a request that
+    /// waits for an on-demand cluster.
     ///
-    /// The time in the queue counts, and a later result is discarded.
+    /// A name without a previous result is then reported as missing. The time in the queue counts, and a later result is discarded.
     #[must_use]
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
