@@ -89,10 +89,17 @@ fn pending_only_in<'a>(
 
 /// Whether both snapshots cover the same types. If they do not, findings can change for resources that did not.
 pub(crate) fn cover_same_types(before: &Snapshot, now: &Snapshot) -> bool {
+    let is_covered_alike = |url: &TypeUrl| before.set(url).is_some() == now.set(url).is_some();
+    let mut with_sets = before.sets().chain(now.sets());
+    if !with_sets.all(|(url, _)| is_covered_alike(url)) {
+        return false;
+    }
+    // The usual publication ends here, because building the list of types costs more than checking an edit of endpoints.
+    if before.coverage() == now.coverage() {
+        return true;
+    }
     let known = ResourceTypes::well_known();
-    let known = known.iter().map(|known| known.url().clone());
-    let mut all = types(Some(before), now).into_iter().chain(known);
-    all.all(|url| before.set(&url).is_some() == now.set(&url).is_some())
+    known.iter().all(|known| is_covered_alike(known.url()))
 }
 
 fn types(before: Option<&Snapshot>, now: &Snapshot) -> BTreeSet<TypeUrl> {
