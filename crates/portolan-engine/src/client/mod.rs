@@ -1,4 +1,13 @@
-//! The client of one stream, as far as the server knows it.
+//! The client of one stream, as far as the server knows it. It has a `type_state` for each requested type.
+//!
+//! | subject | modules |
+//! |---|---|
+//! | the resources that the client has | `delivered`, `substitutes`; their expiry: `ttl`, `leases` |
+//! | the replies that it waits for | `pending_replies`, `early_replies`, `config_source_resends` |
+//! | responses without an ACK | `in_flight`, `response_names`, `read_progress`, `pacing` |
+//! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`; the search for the invalid one: `suspects` |
+//! | ACKs that prove nothing | `false_acks`, `remembered_nack`; across servers: `nack_marks` |
+//! | the versions that a reconnecting client is trusted with | `reconnect`, `expected_reports` |
 
 mod config_source_resends;
 mod delivered;

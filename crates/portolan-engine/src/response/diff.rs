@@ -1,3 +1,5 @@
+//! Finds the difference between the published resources and those that a client has.
+
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

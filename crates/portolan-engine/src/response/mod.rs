@@ -1,4 +1,15 @@
 //! Composes and sends responses.
+//!
+//! | step | modules |
+//! |---|---|
+//! | choosing the next type | `turn` |
+//! | comparing the publication with the delivered resources | `diff`, `lookups` |
+//! | composing the response of a type | `compose`, which calls `full_state` or `partial` and returns an `outcome` with a `payload`; `sotw_secrets`, `resource_errors` |
+//! | re-sending unchanged resources | `resend_endpoints`, `resend_hosts`, `resend_for_config_source`, `resend_resumed`; for TTLs `refresh`, for `endpoint_stale_after` `renew_leases` |
+//! | responses after a NACK | `find_invalid`, `send_nack_marks` |
+//! | splitting a large response | `split`, `chunks`, `encoding` |
+//! | sending | `send`, `version`, `respell` |
+//! | noting the result | `delivery` for the session, `record` for the status |
 
 mod chunks;
 mod compose;
