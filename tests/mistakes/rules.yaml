@@ -118,6 +118,11 @@
   filter: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.api_key_auth.v3.ApiKeyAuth, value: { forwarding: a } }
 "max_request_bytes: must be set # TypedStruct":
   filter: { "@type": type.googleapis.com/udpa.type.v1.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer }
+"must not be set under both of its names":
+  filter:
+    "@type": type.googleapis.com/xds.type.v3.TypedStruct
+    type_url: EXT.filters.http.ext_authz.v3.ExtAuthz
+    value: { grpc_service: { envoy_grpc: { cluster_name: web } }, grpcService: { envoy_grpc: { cluster_name: web } } }
 "must have its own @type":
   per_route:
     { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: type.googleapis.com/envoy.config.route.v3.FilterConfig, value: { disabled: true } }

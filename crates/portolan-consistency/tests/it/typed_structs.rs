@@ -186,6 +186,17 @@ fn an_unknown_field_excuses_only_a_lack_of_its_own_message() {
 }
 
 #[test]
+fn both_names_of_a_field_in_a_oneof_are_an_error() {
+    let web = object(&[("name", WEB.1), ("weight", "number_value: 1")]);
+    let split = object(&[("clusters", &web)]);
+    let report = of_proxy(&[("weighted_clusters", &split), ("weightedClusters", &split)]);
+    assert_eq!(
+        brief(&report),
+        ["error structure tcp_proxy.weighted_clusters"]
+    );
+}
+
+#[test]
 fn both_names_of_a_field_and_an_unknown_type_are_warnings() {
     let time = r#"string_value: "1s""#;
     let report = of_proxy(&[WEB, ("idle_timeout", time), ("idleTimeout", time)]);

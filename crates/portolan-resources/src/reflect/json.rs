@@ -53,17 +53,19 @@ impl JsonEncoder {
             if is_null(value) && (field.is_repeated || !has_well_known(field, "Value")) {
                 continue;
             }
-            if encoded
+            let is_set = encoded
                 .iter()
-                .any(|(other, _)| other.number == field.number)
-            {
+                .any(|(other, _)| other.number == field.number);
+            if is_set && field.oneof.is_none() {
                 self.report(&child(path, &field.name), StructFault::BothNames);
                 unread.fields.insert(key.clone(), value.clone());
             }
-            let is_rival = |other: &Field| {
-                field.oneof.is_some() && other.oneof == field.oneof && other.number != field.number
-            };
-            let result = if encoded.iter().any(|(other, _)| is_rival(other)) {
+            let is_rival = |other: &Field| field.oneof.is_some() && other.oneof == field.oneof;
+            let result = if is_set && field.oneof.is_some() {
+                Err(StructFault::Invalid(
+                    "must not be set under both of its names",
+                ))
+            } else if encoded.iter().any(|(other, _)| is_rival(other)) {
                 Err(StructFault::Invalid("excludes another field that is set"))
             } else {
                 self.field(field, value, path)

@@ -22,7 +22,7 @@ pub enum StructFault {
     UnknownValue,
     /// The schema has no message with this `@type`. Envoy rejects the resource, unless its build has the message.
     UnknownType,
-    /// The field is set under both of its names. Envoy takes either value, by chance.
+    /// A field outside of a oneof is set under both of its names. Envoy takes either value, by chance.
     BothNames,
     /// Envoy rejects the value, which does not meet this requirement.
     Invalid(&'static str),
