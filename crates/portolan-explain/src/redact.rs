@@ -8,12 +8,36 @@ use portolan_resources::keys::without_keys;
 
 use crate::{Explanation, HttpRequest};
 
-/// The text as the fleet page would show it in a resource.
+/// The text of a matcher without keys, as the fleet page would show it, and without the values of credentials.
 pub(crate) fn shown(text: &str) -> Cow<'_, str> {
-    match without_keys(text.as_bytes()) {
-        Some(redacted) => String::from_utf8_lossy(&redacted).into_owned().into(),
-        None => text.into(),
+    if let Some(redacted) = without_keys(text.as_bytes()) {
+        return String::from_utf8_lossy(&redacted).into_owned().into();
     }
+    let mut shown = Cow::from(text);
+    for (secret, replacement) in credentials_in(text) {
+        shown = shown.replace(&secret, &replacement).into();
+    }
+    shown
+}
+
+/// Each `name=value` of a credential, with its replacement. A matcher for `:path` can put one into any part of a URL.
+/// A credential can be as short as `1`, so it is replaced only together with its name.
+fn credentials_in(text: &str) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    for parameter in text.split('&') {
+        let mut rest = parameter;
+        while let Some((before, value)) = rest.split_once('=') {
+            let name = before.rsplit(['/', '?', ';']).next().unwrap_or(before);
+            if is_credential(name) && !value.is_empty() {
+                found.push((format!("{name}={value}"), format!("{name}={REDACTED}")));
+                break;
+            }
+            rest = value;
+        }
+    }
+    // One secret can be a part of another.
+    found.sort_by_key(|(secret, _)| Reverse(secret.len()));
+    found
 }
 
 /// A header, a parameter or a cookie has a credential if its name contains one of these.
@@ -62,11 +86,12 @@ impl RequestKeys {
             values.push(value);
         }
         values.retain(|value| without_keys(value.as_bytes()).is_some());
-        let mut secrets = Vec::new();
-        // A credential can be as short as `1`, so it is replaced only together with its name.
-        for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
-            if is_credential(name) && !value.is_empty() {
-                secrets.push((format!("{name}={value}"), format!("{name}={REDACTED}")));
+        let mut secrets = credentials_in(path);
+        secrets.extend(credentials_in(query));
+        // A header such as `referer` has a URL.
+        for (name, value) in &request.headers {
+            if name != "cookie" {
+                secrets.extend(credentials_in(value));
             }
         }
         for value in values {

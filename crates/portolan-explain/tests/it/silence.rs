@@ -310,3 +310,29 @@ fn the_values_of_a_field_with_both_of_its_names_are_compared() {
     assert!(report(&side(true), &side(false))[0].starts_with("filter_config"));
     assert_eq!(explain(&side(true), "/").outcome(), RequestOutcome::Unknown);
 }
+
+#[test]
+fn a_credential_in_a_matcher_for_a_url_is_hidden() {
+    for (name, test) in [
+        (
+            ":path",
+            json!({"safe_regex": {"regex": r".*[?&]api_key=madeUp\.1.*"}}),
+        ),
+        (":path", json!({"contains": "api_key=madeUp"})),
+        (":path", json!({"contains": "&api_key=madeUp"})),
+        (":path", json!({"prefix": "/a;jsessionid=madeUp"})),
+        (
+            "referer",
+            json!({"exact": "http://shop/?page=1&token=madeUp"}),
+        ),
+    ] {
+        let matcher = json!({"prefix": "/", "headers": [{"name": name, "string_match": test}]});
+        let new = shop(&[], &[route("r", matcher)]);
+        let impact = Evaluator::new(&shop(&[], &[])).compare(&Evaluator::new(&new));
+        assert_eq!(impact.gaps(), [""; 0], "{test}");
+        let request = impact.changes()[0].request().to_string();
+        assert!(request.contains(portolan_core::REDACTED), "{request}");
+        let shown = json!([json!(impact), json!(explain(&new, "/"))]).to_string();
+        assert!(!shown.contains("madeUp"), "{shown}");
+    }
+}
