@@ -1,5 +1,6 @@
 //! The action of a route: a redirect, a direct response, or rewrites and clusters.
 
+use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 use portolan_types::envoy::config::route::v3::redirect_action::{
     PathRewriteSpecifier, SchemeRewriteSpecifier,
 };
@@ -17,9 +18,9 @@ use super::routing::{Routed, weighted};
 use super::settings;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
+use crate::model::readers::{OpaqueReader, Stage};
 use crate::model::regex;
 use crate::model::rule::uri_template;
-use crate::model::sight::mentions_names;
 use crate::model::text::TextTest;
 use crate::request::split_port;
 
@@ -32,14 +33,9 @@ impl Way<'_> {
         if self.detail == Detail::Settings {
             self.out.settings = settings::of(routed);
             let conditions = route.r#match.as_ref().map(|own| own.encode_to_vec());
-            let levels = [
-                route.encode_to_vec(),
-                host.encode_to_vec(),
-                table.encode_to_vec(),
-            ];
             let inputs = &mut self.out.inputs;
             inputs.add_name(Part::Route, &route.name, &conditions);
-            inputs.route_reads_names = levels.iter().any(|level| mentions_names(level));
+            inputs.readers.extend(readers_in_routes(routed));
         }
         if [
             &route.route_specifiers,
@@ -294,4 +290,25 @@ fn replace_prefix(routed: &Routed<'_>, replacement: &str) -> String {
         // The route matched only because it ignores `;` parameters.
         _ => path.clone(),
     }
+}
+
+/// The formats and extensions of the route, its virtual host and its route configuration.
+fn readers_in_routes(routed: &Routed<'_>) -> Vec<OpaqueReader> {
+    let route = routed.host.routes[routed.at].encode_to_vec();
+    let host = routed.host.config.encode_to_vec();
+    let table = routed.table.config.encode_to_vec();
+    let find = |type_url: &str, body: &[u8], owner: &str| {
+        OpaqueReader::find(type_url, body, owner, Stage::BeforeRouter)
+    };
+    let mut readers = Vec::new();
+    readers.extend(find("envoy.config.route.v3.Route", &route, "the route"));
+    readers.extend(find(VIRTUAL_HOST.as_str(), &host, "the virtual host"));
+    readers.extend(find(ROUTE.as_str(), &table, "the route configuration"));
+    if routed.table.has_redirect_predicate {
+        readers.push(OpaqueReader {
+            title: "a predicate of an internal redirect".to_owned(),
+            stage: Stage::BeforeRouter,
+        });
+    }
+    readers
 }

@@ -65,6 +65,10 @@ impl Way<'_> {
             if self.detail == Detail::Reasons {
                 self.describe_cluster(name);
             }
+            if self.detail == Detail::Settings {
+                let readers = self.evaluator.readers_in_cluster(name);
+                self.out.inputs.readers.extend(readers);
+            }
         }
     }
 

@@ -74,6 +74,11 @@ impl Way<'_> {
         alternatives: &[Alternative<'_>],
     ) -> FilterUse {
         let mut combined = filter.use_for(&alternatives[0].levels, request, self.budget);
+        if self.detail == Detail::Settings {
+            for alternative in alternatives {
+                combined.sight = combined.sight.max(filter.sight_for(&alternative.levels));
+            }
+        }
         if alternatives.len() == 1 {
             return combined;
         }
@@ -82,7 +87,6 @@ impl Way<'_> {
         for Alternative { cluster, levels } in alternatives {
             let own = filter.use_for(levels, request, self.budget);
             combined.role = combined.role.max(own.role);
-            combined.sight = combined.sight.max(own.sight);
             overrides.push((cluster, own.overrides));
             if !own.is_active() {
                 unguarded.push(cluster);

@@ -4,6 +4,7 @@ use std::hash::Hash;
 
 use crate::model::digest;
 use crate::model::filter_use::FilterUse;
+use crate::model::readers::OpaqueReader;
 
 /// Only `plan` computes them.
 #[derive(Clone, Debug, Default)]
@@ -13,8 +14,8 @@ pub(crate) struct FilterInputs {
     pub(crate) spelling: Option<u64>,
     /// The filters that the same request meets if it asks for an upgrade.
     pub(crate) upgrade_filters: Vec<FilterUse>,
-    /// Whether the route or its surroundings can put a name into a header, a path or a descriptor.
-    pub(crate) route_reads_names: bool,
+    /// The other parts of the way that can read anything.
+    pub(crate) readers: Vec<OpaqueReader>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

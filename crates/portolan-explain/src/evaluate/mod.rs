@@ -10,7 +10,7 @@ mod settings;
 mod way;
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Name, Snapshot};
@@ -26,6 +26,7 @@ use crate::budget::{Budget, CompiledBytes, STEPS_OF_A_REQUEST};
 use crate::model::FieldPlace;
 use crate::model::listener::ListenerModel;
 use crate::model::manager::RouteSource;
+use crate::model::readers::OpaqueReader;
 use crate::model::table::RouteTable;
 use crate::plan::ROUTING;
 use crate::{Explanation, HttpRequest};
@@ -38,6 +39,8 @@ pub struct Evaluator {
     pub(crate) snapshot: Snapshot,
     pub(crate) listeners: Vec<ListenerModel>,
     tables: HashMap<String, OnceLock<Option<RouteTable>>>,
+    /// Those of the clusters that a comparison has reached.
+    cluster_readers: Mutex<HashMap<String, Vec<OpaqueReader>>>,
     external_clusters: BTreeSet<String>,
     harmless_filters: BTreeSet<String>,
     compiled: CompiledBytes,
@@ -59,6 +62,7 @@ impl Evaluator {
             tables: all(&routes)
                 .map(|table| (table.name().to_string(), OnceLock::new()))
                 .collect(),
+            cluster_readers: Mutex::default(),
             external_clusters: BTreeSet::new(),
             harmless_filters: BTreeSet::new(),
             compiled: CompiledBytes::default(),
@@ -128,6 +132,13 @@ impl Evaluator {
             ))
         };
         self.tables.get(&*name)?.get_or_init(decode).as_ref()
+    }
+
+    fn readers_in_cluster(&self, name: &str) -> Vec<OpaqueReader> {
+        let locked = self.cluster_readers.lock();
+        let mut known = locked.unwrap_or_else(PoisonError::into_inner);
+        let find = || OpaqueReader::in_cluster(name, &self.snapshot);
+        known.entry(name.to_owned()).or_insert_with(find).clone()
     }
 
     pub(crate) fn is_harmless(&self, filter: &str) -> bool {

@@ -90,14 +90,15 @@ fn split_settings(mut split: WeightedCluster) -> Vec<u8> {
     split.encode_to_vec()
 }
 
+#[expect(deprecated, reason = "Istio still sets max_grpc_timeout")]
 fn add_action(settings: &mut UnmodelledFields, mut action: RouteAction) {
     action.prefix_rewrite.clear();
     action.regex_rewrite = None;
     action.path_rewrite_policy = None;
     name_fields!(settings, action as RouteAction:
-        timeout, idle_timeout, flush_timeout, max_stream_duration, retry_policy, hedge_policy, request_mirror_policies,
-        metadata_match, hash_policy, priority, rate_limits, upgrade_configs, internal_redirect_policy, early_data_policy,
-        path_rewrite, host_rewrite_specifier, append_x_forwarded_host, cluster_not_found_response_code);
+        timeout, idle_timeout, flush_timeout, max_stream_duration, max_grpc_timeout, retry_policy, hedge_policy,
+        request_mirror_policies, metadata_match, hash_policy, priority, rate_limits, upgrade_configs, internal_redirect_policy,
+        early_data_policy, path_rewrite, host_rewrite_specifier, append_x_forwarded_host, cluster_not_found_response_code);
     settings.add("a rare field of the action", &action.encode_to_vec());
 }
 

@@ -238,6 +238,9 @@ impl<'a> Way<'a> {
             );
         }
         let content = chain.content(&self.evaluator.snapshot);
+        if self.detail == Detail::Settings {
+            self.out.inputs.readers = content.readers().to_vec();
+        }
         self.out.connection_filters = [&listener.filters[..], &content.filters].concat();
         let names: Vec<_> = self
             .out

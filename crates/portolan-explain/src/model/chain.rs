@@ -16,6 +16,7 @@ use super::filter_use::{EarlierFilters, FilterUse, MetadataReach, Role};
 use super::filter_work::work_of_network_filter;
 use super::filters::discovered;
 use super::manager::ManagerModel;
+use super::readers::OpaqueReader;
 use super::sight::Sight;
 use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type, private_type};
@@ -54,6 +55,8 @@ pub(crate) struct ChainContent {
     pub(crate) discovered: Vec<String>,
     pub(crate) end: ChainEnd,
     pub(crate) other_fields: UnmodelledFields,
+    last_filter: Any,
+    readers: OnceLock<Vec<OpaqueReader>>,
 }
 
 #[derive(Debug)]
@@ -96,6 +99,8 @@ impl ListenerChain {
             discovered: Vec::new(),
             end: ChainEnd::Closed,
             other_fields: UnmodelledFields::default(),
+            last_filter: Any::default(),
+            readers: OnceLock::new(),
         };
         content.other_fields.add_chain(&self.config);
         if let Some(socket) = &self.config.transport_socket {
@@ -151,6 +156,7 @@ impl ListenerChain {
                     let reason = format!("the evaluator does not model the network filter {name}");
                     ChainEnd::Unmodelled(reason)
                 });
+                content.last_filter = config;
                 break;
             }
             let is_known = keeps_the_destination(&config);
@@ -185,6 +191,38 @@ impl ListenerChain {
 }
 
 impl ChainContent {
+    /// The opaque parts of the last filter, other than its HTTP filters and its routes.
+    pub(crate) fn readers(&self) -> &[OpaqueReader] {
+        self.readers.get_or_init(|| self.find_readers())
+    }
+
+    fn find_readers(&self) -> Vec<OpaqueReader> {
+        let mut readers = Vec::new();
+        match &self.end {
+            ChainEnd::Http(manager) => {
+                let owner = "the connection manager";
+                readers.extend(OpaqueReader::in_extension(&self.last_filter, owner));
+                for router in &manager.routers {
+                    // A router can consist of its name alone.
+                    if !router.typed_config.value.is_empty() {
+                        readers.extend(OpaqueReader::in_extension(
+                            &router.typed_config,
+                            "the router",
+                        ));
+                    }
+                }
+            }
+            ChainEnd::Tcp(_) => {
+                readers.extend(OpaqueReader::in_extension(
+                    &self.last_filter,
+                    "the TCP proxy",
+                ));
+            }
+            ChainEnd::Closed | ChainEnd::Unmodelled(_) => {}
+        }
+        readers
+    }
+
     /// Whether a connection gets past the transport socket to the last filter. A TCP proxy also takes TLS that it does not end.
     pub(crate) fn takes(&self, is_tls: bool) -> bool {
         match self.end {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
+use std::sync::OnceLock;
 
 use portolan_core::Snapshot;
 use portolan_core::internal::protobuf;
@@ -20,6 +21,7 @@ use super::filter_use::{FilterUse, MetadataReach, Role};
 use super::filter_work::FilterWork;
 use super::health_check::HealthAnswer;
 use super::intake::Prepared;
+use super::opaque::opaque_field;
 use super::rule::Clause;
 use super::sight::Sight;
 use super::{digest, extension_type, http_type, private_type};
@@ -84,7 +86,9 @@ pub(crate) struct ChainedFilter {
     pub(crate) config: u64,
     pub(crate) work: FilterWork,
     pub(crate) reach: MetadataReach,
-    sight: Sight,
+    /// With ECDS, the discovered one.
+    pub(crate) typed_config: Any,
+    sight: OnceLock<Sight>,
     pub(crate) health_answer: Option<HealthAnswer>,
 }
 
@@ -130,12 +134,13 @@ impl ChainedFilter {
             config: digest(&(&config, source, filter.disabled, filter.is_optional)),
             work: FilterWork::new(&config),
             reach: MetadataReach::new(&config, keeps_the_route),
-            sight: Sight::new(&config, keeps_the_route),
+            sight: OnceLock::new(),
             health_answer: HealthAnswer::new(&config),
+            typed_config: config,
         }
     }
 
-    /// The most specific overrides are first.
+    /// The most specific overrides are first. The result lacks the [sight](Self::sight_for), which only `plan` needs.
     pub(crate) fn use_for(
         &self,
         levels: &[&Overrides],
@@ -159,19 +164,32 @@ impl ChainedFilter {
         } else {
             self.work.role(of_route.as_ref(), request, budget)
         };
-        let mut sight = self.sight;
-        // Some filters merge the configurations of all levels.
-        for config in own.iter().filter_map(|entry| configuration_in(entry)) {
-            sight = sight.max(Sight::new(&config, self.keeps_the_route));
-        }
         FilterUse {
             name: self.name.clone(),
             role,
-            sight,
+            sight: Sight::Nothing,
             config: self.config,
             overrides: digest(&own),
             condition: self.work.partial_share(),
         }
+    }
+
+    pub(crate) fn sight_for(&self, levels: &[&Overrides]) -> Sight {
+        let mut sight = *self.sight.get_or_init(|| self.sight_of(&self.typed_config));
+        // Some filters merge the configurations of all levels.
+        for entry in levels.iter().filter_map(|level| level.get(&self.name)) {
+            if let Some(config) = configuration_in(entry) {
+                sight = sight.max(self.sight_of(&config));
+            }
+        }
+        sight
+    }
+
+    fn sight_of(&self, config: &Any) -> Sight {
+        // The schema lacks Istio's types.
+        let is_inert = OF_ISTIO.contains(&private_type(config))
+            || opaque_field(&config.type_url, &config.value).is_none();
+        Sight::new(config, self.keeps_the_route && is_inert)
     }
 
     /// The conditions by which the filter treats the paths of one route differently.

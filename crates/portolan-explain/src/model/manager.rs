@@ -17,6 +17,8 @@ pub(crate) struct ManagerModel {
     pub(crate) filters: Vec<ChainedFilter>,
     /// Those of all kinds of upgrades, without the routers.
     pub(crate) upgrade_filters: Vec<ChainedFilter>,
+    /// Also those of the upgrades.
+    pub(crate) routers: Vec<ChainedFilter>,
     pub(crate) routes: RouteSource,
     pub(crate) maps_replies: bool,
     pub(crate) doubt: Option<&'static str>,
@@ -39,12 +41,17 @@ impl ManagerModel {
         let mut filters: Vec<_> = filters
             .map(|filter| ChainedFilter::new(filter, snapshot))
             .collect();
-        let has_router = filters.pop_if(|filter| filter.is_router).is_some();
+        let mut routers = Vec::from_iter(filters.pop_if(|filter| filter.is_router));
+        let has_router = !routers.is_empty();
         let mut upgrade_filters = Vec::new();
         for filter in config.upgrade_configs.iter().flat_map(|own| &own.filters) {
-            upgrade_filters.push(ChainedFilter::new(filter, snapshot));
+            let filter = ChainedFilter::new(filter, snapshot);
+            if filter.is_router {
+                routers.push(filter);
+            } else {
+                upgrade_filters.push(filter);
+            }
         }
-        upgrade_filters.retain(|filter| !filter.is_router);
         let doubts = [
             (!has_router, "the last HTTP filter is not the router"),
             (
@@ -72,6 +79,7 @@ impl ManagerModel {
             intake: IntakeRules::new(&config),
             filters,
             upgrade_filters,
+            routers,
             maps_replies: config
                 .local_reply_config
                 .is_some_and(|replies| !replies.mappers.is_empty()),

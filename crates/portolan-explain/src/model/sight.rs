@@ -8,6 +8,7 @@ use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRo
 use prost::Message;
 use prost::bytes::Bytes;
 
+use super::opaque::has_opaque_command;
 use super::{extension_type, http_type};
 
 /// The packages of the known HTTP filters that admit no request by its path, its headers or its route's metadata.
@@ -24,16 +25,6 @@ const DECIDE_NOTHING: &[&str] = &[
     "grpc_web",
     "stateful_session",
     "tap",
-];
-
-/// Parts of the format commands and CEL attributes that give a name, in lower case.
-const WORDS_FOR_NAMES: [&str; 6] = [
-    "route_name",
-    "virtual_host_name",
-    "filter_chain_name",
-    "listener_name",
-    "%cel(",
-    "%typed_cel(",
 ];
 
 /// Each level includes the earlier ones.
@@ -64,7 +55,7 @@ impl Sight {
     /// Takes the configuration of a filter, or one that a route has for it. `is_known` is false for scripts and for all
     /// other filters that the evaluator knows nothing about.
     pub(crate) fn new(config: &Any, is_known: bool) -> Self {
-        if !is_known || mentions_names(&config.value) || is_rbac_beyond_the_request(config) {
+        if !is_known || has_opaque_command(&config.value) || is_rbac_beyond_the_request(config) {
             return Self::Names;
         }
         let package = http_type(config).split('.').next().unwrap_or_default();
@@ -76,12 +67,6 @@ impl Sight {
             Self::Request
         }
     }
-}
-
-/// Whether an encoded message can have a format or an expression that reads a name.
-pub(crate) fn mentions_names(message: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(message).to_ascii_lowercase();
-    WORDS_FOR_NAMES.iter().any(|word| text.contains(word))
 }
 
 /// Whether RBAC has CEL, a matcher tree, an extension, or a matcher for metadata or filter state.

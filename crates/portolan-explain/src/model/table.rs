@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use portolan_core::Snapshot;
 use portolan_core::well_known::VIRTUAL_HOST;
+use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use prost::Message as _;
 
@@ -22,6 +23,8 @@ pub(crate) struct RouteTable {
     pub(crate) place: FieldPlace,
     pub(crate) hosts: Vec<HostRoutes>,
     pub(crate) settings: UnmodelledFields,
+    /// Such a predicate can read the name of the route to which Envoy redirects, which can be any route.
+    pub(crate) has_redirect_predicate: bool,
     exact: HashMap<String, usize>,
     suffixes: HashMap<String, usize>,
     prefixes: HashMap<String, usize>,
@@ -70,9 +73,11 @@ impl RouteTable {
         let ignores_parameters = config.ignore_path_parameters_in_path_matching;
         let hosts = own.chain(discovered);
         let hosts = hosts.map(|(host, place)| HostRoutes::new(host, place, ignores_parameters));
-        let hosts = hosts.collect();
+        let hosts: Vec<_> = hosts.collect();
+        let mut routes = hosts.iter().flat_map(|host| &host.routes);
         let mut table = Self {
             settings: settings_of(&config),
+            has_redirect_predicate: routes.any(has_redirect_predicate),
             config,
             place,
             hosts,
@@ -122,6 +127,14 @@ impl RouteTable {
         let at = suffix().or_else(prefix).copied().or(self.fallback)?;
         Some((at, false))
     }
+}
+
+fn has_redirect_predicate(route: &Route) -> bool {
+    let Some(Action::Route(action)) = &route.action else {
+        return false;
+    };
+    let policy = action.internal_redirect_policy.as_ref();
+    policy.is_some_and(|policy| !policy.predicates.is_empty())
 }
 
 fn settings_of(config: &RouteConfiguration) -> UnmodelledFields {

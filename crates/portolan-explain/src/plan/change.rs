@@ -98,10 +98,9 @@ impl RequestChange {
             },
         };
         if let Some(input) = change_of_inputs([old, new], &filters) {
-            // A script can give a route to a request without one, so a change that cannot be judged counts there too.
-            let stays_unserved = !is_served(new) && input.kind == RequestChangeKind::Unknown;
+            // A script or a local reply can also change the answer to a request that neither side serves.
             let is_worse = is_incidental || found.as_ref().is_none_or(|own| input.kind < own.0);
-            if is_worse && (is_served(old) || stays_unserved) {
+            if is_worse && (is_served(old) || !is_served(new)) {
                 let way = found.map_or_else(|| new.to_string(), |(_, summary)| summary);
                 found = Some((input.kind, format!("{way}, and {}", input.clause)));
                 is_incidental = false;

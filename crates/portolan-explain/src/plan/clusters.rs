@@ -9,13 +9,54 @@ use portolan_core::{Name, Resource, Snapshot};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use prost::Message as _;
 
+use super::ImpactSearch;
 use super::reach::changed_names;
+use crate::model::readers::has_opaque_part;
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 const MAX_NAMED: usize = 20;
 
 const EDS_CLUSTER_CONFIG: u32 = 3;
 const SERVICE_NAME: u32 = 2;
+
+/// The settings that choose an endpoint or connect to it. No filter of the cluster is among them.
+const ABOUT_ENDPOINTS: [&str; 13] = [
+    "circuit_breakers",
+    "common_lb_config",
+    "connect_timeout",
+    "dns_lookup_family",
+    "eds_cluster_config",
+    "health_checks",
+    "lb_policy",
+    "lb_subset_config",
+    "load_assignment",
+    "load_balancing_policy",
+    "outlier_detection",
+    "transport_socket",
+    "transport_socket_matches",
+];
+
+impl ImpactSearch<'_> {
+    /// An upstream filter can deny requests as any other filter does, so its change must not pass as one of a cluster's settings.
+    pub(super) fn note_filters_of_clusters(&mut self) {
+        let [old, new] = self.sides.map(|side| &side.snapshot);
+        for name in changed_names(old, new, &CLUSTER) {
+            let sides = [old, new].map(|side| side.lookup(&CLUSTER, &name).present());
+            if let [Some(before), Some(after)] = sides
+                && (has_opaque_part(before) || has_opaque_part(after))
+            {
+                let mut fields = changed_settings(before, after);
+                fields.retain(|field| !ABOUT_ENDPOINTS.contains(field));
+                if !fields.is_empty() {
+                    let fields = fields.join(", ");
+                    self.gap(format!(
+                        "cluster {name} has a filter or another extension, and a change whose effect is not compared: {fields}"
+                    ));
+                }
+            }
+        }
+    }
+}
 
 /// A line for each changed cluster, such as `web: connect_timeout, endpoints`. The last line can count the rest.
 pub(super) fn describe(old: &Snapshot, new: &Snapshot) -> Vec<String> {
@@ -25,12 +66,7 @@ pub(super) fn describe(old: &Snapshot, new: &Snapshot) -> Vec<String> {
         if let [Some(before), Some(after)] = sides
             && before.body() != after.body()
         {
-            let mut fields = settings(before).differences(&settings(after));
-            if fields.is_empty() {
-                // The difference is in a field that is newer than the generated message.
-                fields.push("other settings");
-            }
-            changed.insert(name, fields);
+            changed.insert(name, changed_settings(before, after));
         }
     }
     let assignments: HashSet<_> = changed_names(old, new, &ENDPOINT).into_iter().collect();
@@ -63,6 +99,15 @@ fn assignment_of(cluster: &Resource) -> Option<Name> {
         None | Some([]) => Some(cluster.name().clone()),
         Some(name) => Some(Name::from(str::from_utf8(name).ok()?)),
     }
+}
+
+fn changed_settings(before: &Resource, after: &Resource) -> Vec<&'static str> {
+    let mut fields = settings(before).differences(&settings(after));
+    if fields.is_empty() && before.body() != after.body() {
+        // The difference is in a field that is newer than the generated message.
+        fields.push("other settings");
+    }
+    fields
 }
 
 fn settings(resource: &Resource) -> UnmodelledFields {

@@ -122,6 +122,7 @@ impl<'a> ImpactSearch<'a> {
                 &listener.filters,
                 &content.filters,
                 &content.unknown_filters,
+                content.readers(),
                 of_manager,
                 names[at] == names[0],
             )))

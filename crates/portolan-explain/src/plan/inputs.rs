@@ -1,20 +1,58 @@
-//! The changes of what the filters of a request can read. The evaluator does not run them, so each can open a path.
+//! The changes of what the filters and the other opaque parts on the way of a request can read.
+//! The evaluator does not run them, so each change can open a path.
 
 use super::RequestChangeKind;
 use super::filters::FilterLists;
 use crate::Explanation;
 use crate::evaluate::inputs::Part;
 use crate::model::filter_use::{FilterUse, Role};
+use crate::model::readers::Stage;
 use crate::model::sight::Sight;
 
-/// The settings of a route, its virtual host or its route configuration that filters read, or that decide which filters run.
-/// The router adds and removes the headers of a route after all filters, so these are not among them.
-const READ_BY_FILTERS: [&str; 4] = [
-    "internal_only_headers",
-    "metadata",
-    "rate_limits",
-    "upgrade_configs",
+/// The settings of a route, its virtual host or its route configuration that decide nothing about whether a request passes.
+/// All settings that neither list has can be read by each filter.
+const INERT_SETTINGS: &[&str] = &[
+    "decorator",
+    "flush_timeout",
+    "hash_policy",
+    "hedge_policy",
+    "idle_timeout",
+    "max_grpc_timeout",
+    "max_stream_duration",
+    "priority",
+    "request_mirror_policies",
+    "retry_policy",
+    "stat_prefix",
+    "the missing clusters",
+    "the route behind the health check",
+    "timeout",
+    "tracing",
+    "vhds",
 ];
+
+/// The router applies these after all HTTP filters.
+const APPLIED_BY_ROUTER: &[&str] = &[
+    "append_x_forwarded_host",
+    "cluster_not_found_response_code",
+    "direct_response",
+    "early_data_policy",
+    "host_rewrite_specifier",
+    "include_attempt_count_in_response",
+    "include_request_attempt_count",
+    "metadata_match",
+    "most_specific_header_mutations_wins",
+    "path_rewrite",
+    "request_headers_to_add",
+    "request_headers_to_remove",
+    "response_headers_to_add",
+    "response_headers_to_remove",
+    "the choice of the cluster",
+    "the rewrite or the redirect",
+    "weighted_clusters",
+];
+
+/// The overrides for the filters of an upgrade or a cluster.
+const OTHER_OVERRIDES: &str = "typed_per_filter_config";
 
 /// The least kind that a change has because of these inputs, and a clause that gives the reason.
 pub(super) struct InputChange {
@@ -50,7 +88,8 @@ fn of_spelling(sides: [&Explanation; 2]) -> Option<InputChange> {
     if sides[0].inputs.spelling? == sides[1].inputs.spelling? {
         return None;
     }
-    let reader = reader(sides.into_iter().flat_map(http_filters), Sight::Request)?;
+    let reader = filter_that_sees(sides, Sight::Request);
+    let reader = reader.or_else(|| opaque_reader(sides, Stage::BeforeRouter))?;
     Some(InputChange {
         kind: RequestChangeKind::Unknown,
         clause: format!("{reader} sees another spelling of the path or the host"),
@@ -77,28 +116,72 @@ fn of_part_names(sides: [&Explanation; 2]) -> Option<InputChange> {
 }
 
 fn of_settings(sides: [&Explanation; 2]) -> Option<InputChange> {
-    let changed = sides[0].settings.differences(&sides[1].settings);
-    let kind = RequestChangeKind::FilterConfig;
-    if changed.contains(&"typed_per_filter_config") {
-        let clause = "a filter of an upgrade or a cluster can have another configuration".into();
-        return Some(InputChange { kind, clause });
+    let mut changes = Vec::new();
+    for setting in sides[0].settings.differences(&sides[1].settings) {
+        changes.extend(of_setting(sides, setting));
     }
+    changes.into_iter().min_by_key(|change| change.kind)
+}
+
+fn of_setting(sides: [&Explanation; 2], setting: &str) -> Option<InputChange> {
     // The place of a setting follows its field.
-    let is_read = |name: &&str| READ_BY_FILTERS.contains(&name.split(' ').next().unwrap_or(name));
-    let setting = changed.into_iter().find(is_read)?;
-    let reader = reader(sides.into_iter().flat_map(http_filters), Sight::Request)?;
+    let field = setting.split(" of the virtual host").next()?;
+    let field = field.split(" of the route configuration").next()?;
+    if INERT_SETTINGS.contains(&field) {
+        return None;
+    }
+    let is_applied_by_router = APPLIED_BY_ROUTER.contains(&field);
+    let opaque = if is_applied_by_router || field == OTHER_OVERRIDES {
+        opaque_reader(sides, Stage::AfterRouter)
+    } else {
+        reader_of_names(sides, Part::Route)
+    };
+    // As for names, a new route must not make each plan unknown.
+    let (kind, reader) = match opaque {
+        Some(reader) if is_same_route(sides) => (RequestChangeKind::Unknown, reader),
+        Some(reader) => (RequestChangeKind::FilterConfig, reader),
+        None if is_applied_by_router => return None,
+        None if field == OTHER_OVERRIDES => (
+            RequestChangeKind::FilterConfig,
+            "a filter of an upgrade or a cluster",
+        ),
+        None => (
+            RequestChangeKind::FilterConfig,
+            filter_that_sees(sides, Sight::Request)?,
+        ),
+    };
     let clause = format!("{reader} can depend on {setting}");
     Some(InputChange { kind, clause })
 }
 
+/// Whether the request meets a route with the same conditions on both sides.
+fn is_same_route(sides: [&Explanation; 2]) -> bool {
+    let [old, new] = sides.map(|side| {
+        let route = side.inputs.names.iter().find(|own| own.part == Part::Route);
+        route.map(|route| route.conditions)
+    });
+    old == new
+}
+
 fn reader_of_names(sides: [&Explanation; 2], part: Part) -> Option<&str> {
-    let mut filters: Vec<_> = sides.into_iter().flat_map(http_filters).collect();
+    let mut found = filter_that_sees(sides, Sight::Names);
     // The filters of a connection see no route.
-    if matches!(part, Part::Listener | Part::Chain) {
-        filters.extend(sides.iter().flat_map(|side| &side.connection_filters));
+    if found.is_none() && matches!(part, Part::Listener | Part::Chain) {
+        let filters = sides.into_iter().flat_map(|side| &side.connection_filters);
+        found = reader(filters, Sight::Names);
     }
-    let has_format = sides.iter().any(|side| side.inputs.route_reads_names);
-    reader(filters, Sight::Names).or_else(|| has_format.then_some("a format in the routes"))
+    found.or_else(|| opaque_reader(sides, Stage::BeforeRouter))
+}
+
+fn filter_that_sees(sides: [&Explanation; 2], least: Sight) -> Option<&str> {
+    reader(sides.into_iter().flat_map(http_filters), least)
+}
+
+/// The title of the first one at this stage or a later one.
+fn opaque_reader(sides: [&Explanation; 2], earliest: Stage) -> Option<&str> {
+    let mut readers = sides.into_iter().flat_map(|side| &side.inputs.readers);
+    let found = readers.find(|reader| reader.stage >= earliest)?;
+    Some(&found.title)
 }
 
 fn http_filters(side: &Explanation) -> impl Iterator<Item = &FilterUse> {

@@ -126,6 +126,7 @@ impl Evaluator {
             search.note_unused_resources();
             search.note_newer_fields();
         }
+        search.note_filters_of_clusters();
         search.finish()
     }
 }

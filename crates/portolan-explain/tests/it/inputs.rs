@@ -118,7 +118,7 @@ fn a_rename_does_not_hide_behind_another_change() {
 }
 
 #[test]
-fn a_setting_that_a_guard_can_read_ranks_as_its_configuration() {
+fn a_setting_that_a_filter_can_read_ranks_at_least_as_its_configuration() {
     let metadata = json!({"filter_metadata": {"f": {"is_private": true}}});
     let cors = filter("f", "cors.v3.Cors", json!({}));
     for (place, field, value) in [
@@ -129,7 +129,7 @@ fn a_setting_that_a_guard_can_read_ranks_as_its_configuration() {
     ] {
         for (new, expected) in [
             (behind(&[for_path()]), Kind::FilterConfig),
-            (behind(&[script("f")]), Kind::FilterConfig),
+            (behind(&[script("f")]), Kind::Unknown),
             (for_upgrades(&for_path()), Kind::FilterConfig),
             (behind(std::slice::from_ref(&cors)), Kind::Settings),
         ] {
@@ -166,4 +166,213 @@ fn a_lost_normalization_can_bypass_a_guard() {
             assert_eq!(worst(&old, &new), Some(expected), "{field}");
         }
     }
+}
+
+fn with_cluster(shop: &Value, name: &str, mut fields: Value) -> Value {
+    fields["name"] = name.into();
+    let mut edited = shop.clone();
+    let resources = edited.as_array_mut().unwrap();
+    resources.push(typed("config.cluster.v3.Cluster", fields));
+    edited
+}
+
+/// A shop whose route goes to a cluster with these fields.
+fn to_cluster(fields: Value) -> Value {
+    let shop = with(&behind(&[]), ROUTE, "route", json!({"cluster": "own"}));
+    with_cluster(&shop, "own", fields)
+}
+
+fn codec() -> Value {
+    filter("codec", "upstream_codec.v3.UpstreamCodec", json!({}))
+}
+
+fn upstream(filters: &[Value]) -> Value {
+    let name = "extensions.upstreams.http.v3.HttpProtocolOptions";
+    let options = typed(name, json!({"http_filters": filters}));
+    json!({"typed_extension_protocol_options": {format!("envoy.{name}"): options}})
+}
+
+fn router_with(filters: &[Value]) -> Value {
+    let fields = json!({"upstream_http_filters": filters});
+    json!([filter("router", "router.v3.Router", fields)])
+}
+
+fn in_manager(field: &str, value: Value) -> Value {
+    with(&behind(&[]), MANAGER, field, value)
+}
+
+fn early_mutation(format: &str) -> Value {
+    let name = "extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation";
+    let header = json!({"header": {"key": "x", "value": format}});
+    let config = typed(name, json!({"mutations": [{"append": header}]}));
+    let extensions = json!([{"name": "early", "typed_config": config}]);
+    in_manager("early_header_mutation_extensions", extensions)
+}
+
+fn reply_body(source: &Value) -> Value {
+    let format = json!({"body_format": {"text_format_source": source}});
+    in_manager("local_reply_config", format)
+}
+
+fn reply_mapper(condition: &Value) -> Value {
+    let mapper = json!({"filter": {"or_filter": {"filters": [condition]}}, "status_code": 200});
+    in_manager("local_reply_config", json!({"mappers": [mapper]}))
+}
+
+fn private_extension() -> Value {
+    json!({"name": "own", "typed_config": typed_struct("acme.Private", &json!({}))})
+}
+
+/// Shops with an opaque part outside of the HTTP filters and the routes.
+fn with_opaque_parts() -> Vec<Value> {
+    let discovered = json!({"name": "f", "config_discovery": {"config_source": {"ads": {}}}});
+    let members = typed(
+        "extensions.clusters.aggregate.v3.ClusterConfig",
+        json!({"clusters": ["own", "member"]}),
+    );
+    let aggregate = json!({"cluster_type": {"name": "aggregate", "typed_config": members}});
+    let upgrade = json!({"upgrade_type": "websocket", "filters": router_with(&[script("f")])});
+    vec![
+        to_cluster(upstream(&[script("f"), codec()])),
+        to_cluster(upstream(&[for_path(), codec()])),
+        to_cluster(upstream(&[discovered, codec()])),
+        to_cluster(json!({"filters": [private_extension()]})),
+        to_cluster(json!({"upstream_config": private_extension()})),
+        with_cluster(&to_cluster(aggregate), "member", upstream(&[script("f")])),
+        in_manager("http_filters", router_with(&[script("f"), codec()])),
+        in_manager("upgrade_configs", json!([upgrade])),
+        in_manager(
+            "original_ip_detection_extensions",
+            json!([private_extension()]),
+        ),
+        early_mutation("%FILTER_CHAIN_NAME%"),
+        early_mutation("%COMMAND_OF_TOMORROW(a)%"),
+        reply_body(&json!({"inline_string": "%ROUTE_NAME%"})),
+        reply_body(&json!({"filename": "format.txt"})),
+        reply_mapper(&json!({"extension_filter": private_extension()})),
+        reply_mapper(&json!({"header_filter": {"header": {"name": "x"}}})),
+    ]
+}
+
+/// Edits that only an opaque part can turn into another answer.
+fn quiet_edits(shop: &Value) -> Vec<Value> {
+    let mut edited = Vec::new();
+    for place in [LISTENER, CHAIN, HOST, ROUTE] {
+        edited.push(with(shop, place, "name", "other".into()));
+    }
+    for (place, field, value) in [
+        (ROUTE, "metadata", json!({"filter_metadata": {"f": {}}})),
+        (ROUTE, "request_headers_to_remove", json!(["x-admin"])),
+        (HOST, "virtual_clusters", json!([{"name": "other"}])),
+        (TABLE, "internal_only_headers", json!(["x-admin"])),
+        (MANAGER, "merge_slashes", json!(true)),
+        (
+            "/1/virtual_hosts/0/routes/0/route",
+            "prefix_rewrite",
+            json!("/v2/"),
+        ),
+    ] {
+        edited.push(with(shop, place, field, value));
+    }
+    edited
+}
+
+#[test]
+fn an_opaque_part_in_any_place_makes_renames_and_settings_unknown() {
+    for old in with_opaque_parts() {
+        for new in quiet_edits(&old) {
+            assert_eq!(worst(&old, &new), Some(Kind::Unknown), "{new}");
+        }
+        let action = format!("{ROUTE}/route");
+        let slower = with(&old, &action, "timeout", "9s".into());
+        assert_eq!(worst(&old, &slower), Some(Kind::Settings), "{old}");
+    }
+}
+
+#[test]
+fn an_inert_part_makes_no_change_unknown() {
+    let tls = "extensions.transport_sockets.tls.v3.UpstreamTlsContext";
+    let exchange = typed_struct("tcp.metadataexchange.config.MetadataExchange", &json!({}));
+    for old in [
+        to_cluster(upstream(&[codec()])),
+        to_cluster(json!({
+            "filters": [{"name": "istio", "typed_config": exchange}],
+            "transport_socket": {"name": "tls", "typed_config": typed(tls, json!({}))},
+        })),
+        in_manager("http_filters", router_with(&[codec()])),
+        in_manager("access_log", json!([private_extension()])),
+        early_mutation("%REQ(x)% 100%% %C3%A9"),
+        reply_body(&json!({"inline_string": "%RESPONSE_CODE%"})),
+        reply_mapper(&json!({"status_code_filter": {}})),
+        // No request goes to this cluster.
+        with_cluster(&behind(&[]), "own", upstream(&[script("f")])),
+    ] {
+        for new in quiet_edits(&old) {
+            let kind = worst(&old, &new);
+            assert!(
+                kind.is_none_or(|kind| kind >= Kind::Rewrite),
+                "{kind:?}: {new}"
+            );
+        }
+        let renamed = with(&old, ROUTE, "name", "other".into());
+        assert_eq!(worst(&old, &renamed), None, "{old}");
+    }
+}
+
+#[test]
+fn a_local_reply_can_read_the_name_of_a_route_that_denies() {
+    let denial = |name: &str, prefix: &str| json!({"name": name, "match": {"prefix": prefix}, "direct_response": {"status": 403}});
+    let shop = reply_mapper(&json!({"extension_filter": private_extension()}));
+    let side = |routes: Value| with(&shop, HOST, "routes", routes);
+    let old = side(json!([denial("a", "/")]));
+    let renamed = side(json!([denial("b", "/")]));
+    assert_eq!(worst(&old, &renamed), Some(Kind::Unknown));
+    let added = side(json!([denial("b", "/b"), denial("a", "/")]));
+    assert_eq!(worst(&old, &added), Some(Kind::FilterConfig));
+}
+
+#[test]
+fn an_extension_inside_a_known_filter_can_read_names() {
+    let fields = json!({"compressor_library": private_extension()});
+    let old = behind(&[filter("f", "compressor.v3.Compressor", fields)]);
+    let new = with(&old, ROUTE, "name", "other".into());
+    assert_eq!(worst(&old, &new), Some(Kind::Unknown));
+}
+
+#[test]
+fn the_predicate_of_another_route_can_read_the_name() {
+    let mut redirecting = to("b", "/b");
+    redirecting["route"]["internal_redirect_policy"] = json!({"predicates": [private_extension()]});
+    let old = with(
+        &behind(&[]),
+        HOST,
+        "routes",
+        json!([to("a", "/a"), redirecting]),
+    );
+    let new = with(&old, ROUTE, "name", "other".into());
+    assert_eq!(worst(&old, &new), Some(Kind::Unknown));
+}
+
+#[test]
+fn an_external_cluster_can_have_a_filter_that_reads_names() {
+    let old = with(&behind(&[]), ROUTE, "route", json!({"cluster": "own"}));
+    let new = with(&old, ROUTE, "name", "other".into());
+    let [old, new] = [old, new].map(|shop| {
+        Evaluator::new(&snapshot(shop.as_array().unwrap())).with_external_cluster("own")
+    });
+    assert_eq!(old.compare(&new).changes()[0].kind(), Kind::Unknown);
+}
+
+#[test]
+fn a_changed_upstream_filter_is_a_gap() {
+    let gaps = |old: &Value, new: &Value| {
+        let [old, new] = [old, new].map(|shop| Evaluator::new(&snapshot(shop.as_array().unwrap())));
+        old.compare(&new).gaps().len()
+    };
+    let guarded = to_cluster(upstream(&[for_path(), codec()]));
+    let open = to_cluster(upstream(&[codec()]));
+    assert_eq!(gaps(&guarded, &open), 1);
+    assert_eq!(gaps(&open, &to_cluster(json!({}))), 0);
+    let slower = with(&guarded, "/2", "connect_timeout", "9s".into());
+    assert_eq!(gaps(&guarded, &slower), 0);
 }

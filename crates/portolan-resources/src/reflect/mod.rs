@@ -1,5 +1,6 @@
 //! Reads encoded resources with the descriptors of Envoy's API, for the checks and the evaluator.
 
+mod fields;
 mod json;
 mod newer_fields;
 mod problem;
@@ -7,6 +8,7 @@ mod scalar;
 mod schema;
 mod typed_struct;
 
+pub use self::fields::{NamedField, named_fields};
 pub use self::json::UNREAD_FIELD;
 pub use self::newer_fields::{NewerField, newer_fields};
 pub use self::problem::{StructFault, StructProblem};
