@@ -20,6 +20,9 @@ use crate::{Recorder, TestError};
 
 const GRACE: Duration = Duration::from_millis(200);
 const DRAIN: Duration = Duration::from_secs(1);
+/// No write takes this long, so a client gets a snapshot only when the store has it. By default, a slow disk is overtaken, and a
+/// restart could then find an empty store.
+const WRITE_WAIT: Duration = Duration::from_secs(120);
 
 /// A control plane in this process that serves one node group and records its events.
 #[derive(Debug)]
@@ -275,7 +278,7 @@ fn cache(disk: Option<&TempDir>) -> Result<(Writer, Arc<dyn Source>), TestError>
     let Some(directory) = disk else {
         return Ok((Box::new(writer), Arc::new(reader)));
     };
-    let disk = DiskStore::open(directory.path().join("state.db"))?;
+    let disk = DiskStore::open(directory.path().join("state.db"))?.with_write_wait(WRITE_WAIT);
     let cache = Steering::builder().with_disk(disk).start(writer, reader);
     Ok((Box::new(cache.clone()), Arc::new(cache)))
 }
