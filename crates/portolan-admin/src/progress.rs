@@ -18,8 +18,9 @@ use portolan_steering::{ConfigId, HoldCause, Steering};
 
 use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
 use crate::diagnoses::DiagnosisKind;
-use crate::fleet::{Fleet, Note, Notes};
+use crate::fleet::{ConnectedGroups, Fleet, Note, Notes};
 use crate::groups::group_of;
+use crate::history::delayed_listeners;
 use crate::history::{Histories, is_configuration};
 use crate::query::Query;
 use crate::replica::Scope;
@@ -106,7 +107,7 @@ impl ProgressJson {
         let status = fleet.xds.status();
         let types = status.resource_types();
         let mut notes = Notes::default();
-        let mut groups_with_nodes = BTreeSet::new();
+        let mut groups_with_nodes = ConnectedGroups::default();
         for connected in status.nodes() {
             let own_group = group_of(&connected);
             let name = own_group.unwrap_or_default();
@@ -124,7 +125,7 @@ impl ProgressJson {
             }
             let changed = changed.get(name).copied().unwrap_or_default();
             progress.count(&connected, changed, types, steering);
-            groups_with_nodes.insert(name.to_owned());
+            groups_with_nodes.add_node(name, &delayed_listeners(&connected));
             if let Some(removal) = Note::of_removal(&connected, types) {
                 notes.add(own_group, &removal);
             }
@@ -134,11 +135,10 @@ impl ProgressJson {
             }
         }
 
-        let has_nodes = |name: &str| groups_with_nodes.contains(name);
         let now = SystemTime::now();
         for (name, drain) in fleet
             .drains
-            .notes(&fleet.origins, &diagnoses, has_nodes, now)
+            .notes(&fleet.origins, &diagnoses, &groups_with_nodes, now)
         {
             notes.add(Some(&name), &drain);
         }

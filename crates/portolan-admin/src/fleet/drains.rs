@@ -2,6 +2,7 @@
 //!
 //! Say a publication at 10:00 changes the RBAC filter of the listener `in`. Envoy ACKs it at once, but its open connections keep the old
 //! filter until they close. No client reports the end of that, so the group has a note until the drain time has passed, at 10:10.
+//! While a transition delays the change for all nodes, nothing drains yet, and the note waits too.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Mutex;
@@ -30,10 +31,33 @@ struct GroupDrains {
     examined: Generation,
     /// The target of a running rollout, and the listeners that it drains on the canaries.
     rollout: Option<(ConfigId, Vec<String>)>,
-    /// The end of each drain. One more than a note names shows that there are others.
-    listeners: BTreeMap<String, SystemTime>,
+    /// One more than a note names shows that there are others.
+    listeners: BTreeMap<String, Drain>,
     /// When the entry is of no use any more.
     expires: Option<SystemTime>,
+}
+
+/// The drains of one listener.
+#[derive(Clone, Copy, Debug)]
+struct Drain {
+    /// The end of the drain for its newest change.
+    until: SystemTime,
+    /// The same for the change before that.
+    earlier_until: Option<SystemTime>,
+}
+
+/// The groups with connected nodes, each with the listeners whose change is delayed for all of these nodes.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectedGroups(HashMap<String, Vec<String>>);
+
+impl ConnectedGroups {
+    pub(crate) fn add_node(&mut self, group: &str, delayed_listeners: &[String]) {
+        if let Some(common) = self.0.get_mut(group) {
+            common.retain(|listener| delayed_listeners.contains(listener));
+        } else {
+            self.0.insert(group.to_owned(), delayed_listeners.to_vec());
+        }
+    }
 }
 
 /// The results for the changes in one call. Many groups have the same listeners.
@@ -46,7 +70,7 @@ impl Drains {
         &self,
         origins: &Origins,
         diagnoses: &[Diagnosis],
-        has_nodes: impl Fn(&str) -> bool,
+        connected: &ConnectedGroups,
         now: SystemTime,
     ) -> Vec<(String, Note)> {
         let drain_time = origins.xds.drain_time();
@@ -55,7 +79,7 @@ impl Drains {
         let since = now.checked_sub(drain_time);
         if let Some(store) = &origins.groups {
             for (name, publications) in store.configured_since(since) {
-                if has_nodes(&name) {
+                if connected.0.contains_key(&name) {
                     let group = groups.entry(name).or_default();
                     group.examine(&publications, drain_time, &mut comparisons);
                 }
@@ -83,14 +107,21 @@ impl Drains {
             }
         }
 
+        let mut notes = Vec::new();
+        for (name, group) in groups.iter_mut() {
+            let Some(delayed) = connected.0.get(name) else {
+                continue;
+            };
+            group.postpone(delayed, end_of(now, drain_time));
+            if let Some(note) = group.note(delayed, now) {
+                notes.push((name.clone(), note));
+            }
+        }
         groups.retain(|_, group| {
-            group.listeners.retain(|_, until| *until > now);
+            group.listeners.retain(|_, drain| drain.until > now);
             group.rollout.is_some() || group.expires > Some(now)
         });
-        let with_nodes = groups.iter().filter(|(name, _)| has_nodes(name));
-        with_nodes
-            .filter_map(|(name, group)| Some((name.clone(), group.note()?)))
-            .collect()
+        notes
     }
 }
 
@@ -145,22 +176,49 @@ impl GroupDrains {
     fn add(&mut self, drained: &[String], until: SystemTime) {
         self.expires = self.expires.max(Some(until));
         for listener in drained {
-            let known = self.listeners.entry(listener.clone()).or_insert(until);
-            *known = until.max(*known);
+            let earlier_until = self.listeners.get(listener).map(|drain| drain.until);
+            let drain = Drain {
+                until: earlier_until.map_or(until, |earlier| earlier.max(until)),
+                earlier_until,
+            };
+            self.listeners.insert(listener.clone(), drain);
         }
         while self.listeners.len() > MAX_NAMED + 1
-            && let Some((first_to_end, _)) = self.listeners.iter().min_by_key(|(_, until)| **until)
+            && let Some((first_to_end, _)) =
+                self.listeners.iter().min_by_key(|(_, drain)| drain.until)
         {
             let first_to_end = first_to_end.clone();
             self.listeners.remove(&first_to_end);
         }
     }
 
-    fn note(&self) -> Option<Note> {
-        let until = self.listeners.values().max()?;
-        let named = self.listeners.keys().take(MAX_NAMED);
-        let mut names = Vec::from_iter(named.map(String::as_str)).join(", ");
-        if self.listeners.len() > MAX_NAMED {
+    /// The drain of a delayed listener has not begun, so it cannot end before `until`.
+    fn postpone(&mut self, delayed: &[String], until: SystemTime) {
+        for listener in delayed {
+            if let Some(drain) = self.listeners.get_mut(listener) {
+                drain.until = until;
+                self.expires = self.expires.max(Some(until));
+            }
+        }
+    }
+
+    fn note(&self, delayed: &[String], now: SystemTime) -> Option<Note> {
+        let mut draining = Vec::new();
+        let mut last_end = None;
+        for (listener, drain) in &self.listeners {
+            let end = if delayed.contains(listener) {
+                drain.earlier_until
+            } else {
+                Some(drain.until)
+            };
+            if end > Some(now) {
+                draining.push(listener.as_str());
+                last_end = last_end.max(end);
+            }
+        }
+        let until = last_end?;
+        let mut names = draining[..draining.len().min(MAX_NAMED)].join(", ");
+        if draining.len() > MAX_NAMED {
             names += " and others";
         }
         Some(Note {
@@ -168,7 +226,7 @@ impl GroupDrains {
             text: LogLimit::cut(format_args!(
                 "open connections of {names} drain with the old rules"
             )),
-            until: Some(*until),
+            until: Some(until),
         })
     }
 }

@@ -9,6 +9,7 @@ use tonic::Code;
 
 use super::Note;
 use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
+use crate::history::delayed_listeners;
 use crate::type_names::type_name;
 
 /// How long a node without a stream is listed at most. After this time, the node was probably stopped. The node leaves the list earlier if
@@ -29,6 +30,7 @@ pub(super) struct ListedNode {
     pub(super) since: SystemTime,
     pub(super) is_denied: bool,
     pub(super) delayed_removal: Option<Box<Note>>,
+    pub(super) delayed_listeners: Box<[String]>,
     connected_at: SystemTime,
     pub(super) json: Vec<u8>,
 }
@@ -53,6 +55,7 @@ impl ListedNode {
             since: fields.verdict.since,
             is_denied: fields.denied,
             delayed_removal: None,
+            delayed_listeners: Box::default(),
             connected_at: fields.connected_at,
             json,
         }
@@ -96,6 +99,7 @@ impl ListedNode {
             assigned: None,
         });
         listed.delayed_removal = Note::of_removal(node, types).map(Box::new);
+        listed.delayed_listeners = delayed_listeners(node).into();
         listed
     }
 

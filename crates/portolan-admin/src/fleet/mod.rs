@@ -18,6 +18,7 @@ use portolan_server::{NodeSummaries, XdsServer};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
+pub(crate) use self::drains::ConnectedGroups;
 use self::drains::Drains;
 use self::listed_node::ListedNode;
 pub(crate) use self::notes::{Note, Notes};

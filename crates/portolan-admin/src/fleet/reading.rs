@@ -1,6 +1,6 @@
 //! Combines the nodes of all replicas into one encoded list.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter::repeat_n;
 use std::time::{Duration, SystemTime};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::assignments::Assignments;
 use super::listed_node::ListedNode;
-use super::{Fleet, Notes};
+use super::{ConnectedGroups, Fleet, Notes};
 use crate::api::{Attention, FleetJson, NodeCounts, NodeState, PATIENCE, ProblemJson, ReplicaJson};
 use crate::diagnoses::{Diagnosis, DiagnosisKind, lines};
 use crate::replica::{Replica, Scope};
@@ -99,20 +99,19 @@ fn add_own_notes(
     nodes: &[&ListedNode],
     now: SystemTime,
 ) {
-    let mut groups = HashSet::new();
+    let mut groups = ConnectedGroups::default();
     for node in nodes {
-        if node.replica.is_none() && node.state != NodeState::Disconnected {
-            groups.extend(node.group.as_deref());
+        if node.replica.is_none()
+            && node.state != NodeState::Disconnected
+            && let Some(group) = &node.group
+        {
+            groups.add_node(group, &node.delayed_listeners);
         }
         if let Some(removal) = &node.delayed_removal {
             notes.add(node.group.as_deref(), removal);
         }
     }
-    let has_nodes = |group: &str| groups.contains(group);
-    for (group, drain) in fleet
-        .drains
-        .notes(&fleet.origins, diagnoses, has_nodes, now)
-    {
+    for (group, drain) in fleet.drains.notes(&fleet.origins, diagnoses, &groups, now) {
         notes.add(Some(&group), &drain);
     }
 }

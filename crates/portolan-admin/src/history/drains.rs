@@ -7,7 +7,8 @@ use std::collections::HashSet;
 use std::mem::take;
 
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
-use portolan_core::{Resource, Snapshot};
+use portolan_core::{Resource, Snapshot, TypeUrl};
+use portolan_server::NodeStatus;
 use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -33,10 +34,35 @@ pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
     drains.iter().map(|drain| json!(drain)).collect()
 }
 
+/// The types whose changes drain connections, each with its noun.
+const DRAINING_TYPES: [(TypeUrl, &str); 2] =
+    [(LISTENER, "listener"), (FILTER_CHAIN, "filter chain")];
+
+fn phrase(noun: &str, name: &str) -> String {
+    format!("the {noun} {name:?}")
+}
+
+/// The listeners and filter chains whose change a node has not been sent yet, as phrases like those of [`drained_listeners`].
+pub(crate) fn delayed_listeners(node: &NodeStatus) -> Vec<String> {
+    let mut delayed = Vec::new();
+    for (type_url, noun) in DRAINING_TYPES {
+        for ty in node
+            .streams()
+            .iter()
+            .filter_map(|stream| stream.of_type(&type_url))
+        {
+            for update in ty.transition().delayed_updates() {
+                delayed.push(phrase(noun, update.name()));
+            }
+        }
+    }
+    delayed
+}
+
 /// The first listeners and filter chains that drain between two snapshots, each as a phrase.
 pub(crate) fn drained_listeners(old: &Snapshot, new: &Snapshot, max: usize) -> Vec<String> {
     let mut drained = Vec::new();
-    for (type_url, noun) in [(LISTENER, "listener"), (FILTER_CHAIN, "filter chain")] {
+    for (type_url, noun) in DRAINING_TYPES {
         let Some(set) = old.set(&type_url) else {
             continue;
         };
@@ -52,7 +78,7 @@ pub(crate) fn drained_listeners(old: &Snapshot, new: &Snapshot, max: usize) -> V
                 after: after.cloned(),
             };
             if !DrainJson::all(&change).is_empty() {
-                drained.push(format!("the {noun} {:?}", change.name));
+                drained.push(phrase(noun, &change.name));
             }
             if drained.len() == max {
                 return drained;

@@ -21,8 +21,8 @@ use portolan_core::Snapshot;
 use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Reception, Steering};
 
 pub(crate) use self::difference::Types;
-pub(crate) use self::drains::drained_listeners;
 pub use self::drains::drains_between;
+pub(crate) use self::drains::{delayed_listeners, drained_listeners};
 pub(crate) use self::updates::is_configuration;
 use self::updates::{describe_updates, published_updates, steered_updates};
 use crate::api::{
