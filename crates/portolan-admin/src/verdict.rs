@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
 use portolan_core::{Name, ResourceTypes};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 
@@ -11,6 +11,11 @@ use crate::type_names::type_name;
 
 /// The group has no publication, or only a stored one that may be older than what a running node has.
 const UNPUBLISHED: &str = "gets no response until its group has a configuration for it";
+
+/// Envoy requests no clusters on a new stream while one is warming.
+const NO_CLUSTERS: &str = "has not requested clusters";
+
+const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
 
 impl NodeVerdict {
     fn latest(since: SystemTime) -> Self {
@@ -92,11 +97,14 @@ impl NodeVerdict {
         let reason = if stream.generation().is_none() {
             UNPUBLISHED.to_owned()
         } else if has(ENDPOINT) && !has(CLUSTER) && all().any(TypeStatus::is_wildcard) {
-            "has not requested clusters".to_owned()
+            NO_CLUSTERS.to_owned()
         } else if unanswered.is_some() {
             return unanswered;
         } else if all().any(|ty| ty.transition().delayed_removals_len() > 0) {
             return None;
+        } else if has(LISTENER) && !has(CLUSTER) && stream.info().service() == ADS {
+            // Without endpoints, only the lack of another reason shows that the stream waits for this request.
+            NO_CLUSTERS.to_owned()
         } else {
             "has not been sent the newest publication".to_owned()
         };

@@ -267,7 +267,7 @@ pub enum StepAsideReason {
     /// A cluster of the old version changed, appeared, was removed or got entirely new endpoints, and the new version treats its
     /// requests differently.
     ClusterReplaced,
-    /// A cluster or subset that the change moves away from has no endpoints left.
+    /// A cluster or subset that the change moves away from has no endpoints left, or a cluster has only unhealthy ones.
     BackendLeft,
     /// A resource of the unit reaches the client over another stream, which does not wait.
     OtherStream,

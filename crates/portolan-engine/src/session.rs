@@ -225,6 +225,12 @@ impl Session {
         if state.is_full_state() {
             return Claim::Unknown;
         }
+        if state.subscription.variant() == Variant::Delta {
+            // The client does not list a resource that only a NACKed response added, so it would never get the removal.
+            for name in unacked.possibly_applied() {
+                state.delivered.assume_claim(name);
+            }
+        }
         claim
     }
 
@@ -271,6 +277,13 @@ impl Session {
     #[must_use]
     pub fn may_wait_in_vain(&self) -> bool {
         self.planner.may_wait_in_vain()
+    }
+
+    /// Whether the client does not settle until it requests clusters, although it may get them elsewhere.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_be_unsettled_in_vain(&self) -> bool {
+        self.planner.may_be_unsettled_in_vain()
     }
 
     /// Notes that the client gets its clusters over another stream, so that no update waits for them.

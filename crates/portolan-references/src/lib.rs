@@ -9,6 +9,7 @@
 
 mod addresses;
 mod field_path;
+mod health;
 mod moves;
 mod names;
 #[doc(hidden)]
@@ -28,10 +29,11 @@ use portolan_core::{Facts, ReadyWhen, Reference, References, Strength, TypeUrl};
 #[doc(hidden)]
 pub use self::addresses::{bound_addresses, has_socket};
 #[doc(hidden)]
+pub use self::health::has_only_unhealthy;
+#[doc(hidden)]
 pub use self::moves::{Moves, Shift};
 #[doc(hidden)]
 pub use self::names::inner_name;
-#[doc(hidden)]
 pub use self::subsets::loses_subset;
 
 /// Finds the references of Envoy's resources, and the conditions under which they are ready.

@@ -9,6 +9,7 @@ use portolan_resources::{TypedResource as _, build};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};
 use portolan_types::envoy::config::listener::v3::Listener;
+use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -94,6 +95,29 @@ async fn the_note_names_the_cluster_that_still_serves_because_its_successor_is_n
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_note_of_a_drain_waits_for_the_delayed_listener() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    let mut client = proxy(&bed, "n").await;
+    let slow = build::strict_dns_cluster("green", "localhost", 1);
+    let mut resources = Vec::from(proxy_to("blue"));
+    resources[0] = listener_to("green").to_resource();
+    resources.push(slow.to_resource());
+    bed.publish("edge", resources);
+    let clusters = client.next().await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+    for path in ["/api/v1/fleet", "/api/v1/progress"] {
+        assert_eq!(notes(&bed.json(path).await), [""; 0], "{path}");
+    }
+
+    client.ack(&clusters);
+    ack_all(&mut client).await;
+    for path in ["/api/v1/fleet", "/api/v1/progress"] {
+        assert_eq!(notes(&bed.json(path).await), [DRAIN], "{path}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_note_of_a_drain_outlasts_the_stored_publications() {
     let bed = Bed::new();
     bed.publish("edge", [listener_to("a").to_resource()]);
@@ -111,6 +135,32 @@ async fn the_note_of_a_drain_outlasts_the_stored_publications() {
     }
     ack_all(&mut client).await;
     assert_eq!(notes(&bed.json("/api/v1/fleet").await), [DRAIN]);
+}
+
+/// A warming Envoy does that at a restarted server.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_resumes_listeners_and_requests_no_clusters_has_not_acked() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    let held = listener_to("blue").to_resource().build().unwrap();
+    let mut client = connect(&bed.xds, "n", "edge").await;
+    let request = DeltaDiscoveryRequest {
+        node: Some(build::node("n", "edge")),
+        type_url: LISTENER.to_string(),
+        resource_names_subscribe: vec!["*".to_owned()],
+        initial_resource_versions: [("db".to_owned(), held.version().to_string())].into(),
+        ..DeltaDiscoveryRequest::default()
+    };
+    client.requests.send(request).unwrap();
+    ack_all(&mut client).await;
+    let node = bed.json("/api/v1/nodes/n").await;
+    assert_eq!(node["reason"], "has not requested clusters", "{node}");
+    assert_eq!(bed.json("/api/v1/progress").await["acked"], 0);
+
+    client.subscribe(&CLUSTER, &["*"]);
+    ack_all(&mut client).await;
+    assert_eq!(bed.json("/api/v1/nodes/n").await["state"], "latest");
+    assert_eq!(bed.json("/api/v1/progress").await["acked"], 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -99,6 +99,11 @@ impl UnackedResources {
         self.names.as_ref().map(BTreeMap::keys)
     }
 
+    /// The names of the responses that the client may have NACKed. It may have applied the valid ones.
+    pub(crate) fn possibly_applied(&self) -> impl Iterator<Item = &Name> {
+        self.names().into_iter().flatten()
+    }
+
     /// The resources of a client that reconnects with `claim`, if they differ from it.
     pub(crate) fn applied(&self, claim: &Claim) -> Option<Claim> {
         let is_newest = matches!(claim, Claim::Version(version) if self.trusts_response(version));

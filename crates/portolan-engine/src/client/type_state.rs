@@ -136,13 +136,25 @@ impl TypeState {
         pending.cloned().collect()
     }
 
+    /// Whether the source is looking a name up. A permitted set also has a pending entry for a resource that the client keeps in an
+    /// unknown version during a transition, and no source will provide that one.
+    pub(crate) fn is_looked_up(&self, name: &Name, published: &Snapshot) -> bool {
+        let set = published.set(self.url());
+        set.is_some_and(|set| set.is_pending(name))
+    }
+
     /// The event for a change of the [awaited names](Self::awaited_lookups) since the last call.
-    pub(crate) fn note_awaited(&mut self, snapshot: &Snapshot) -> Option<Event> {
+    pub(crate) fn note_awaited(
+        &mut self,
+        permitted: &Snapshot,
+        published: &Snapshot,
+    ) -> Option<Event> {
         let mut names = Vec::new();
         if !self.replies.is_empty()
-            && let Some(set) = snapshot.set(self.url())
+            && let Some(set) = permitted.set(self.url())
         {
             names = self.awaited_lookups(set);
+            names.retain(|name| self.is_looked_up(name, published));
         }
         if names == self.awaited {
             return None;

@@ -117,7 +117,7 @@ impl Turns {
             let needs_record = nacked.is_some() || self.was_unsettled;
             turn.report_end(client, planner, view, nacked.as_deref(), needs_record);
             self.was_complete &= turn.is_complete && !client.needs_turn;
-            let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.awaits_clusters());
+            let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.may_lack_clusters());
             turn.report_cleared_nacks(client, nacked.as_ref().is_some_and(Vec::is_empty));
             let generation = turn.generation();
             if self.settled.is_none() {
@@ -239,7 +239,9 @@ impl Turn {
         };
         let waits = client.stream.config.nack_retry();
         for state in &mut client.types {
-            client.events.extend(state.note_awaited(&self.snapshot));
+            client
+                .events
+                .extend(state.note_awaited(&self.snapshot, self.publication.snapshot()));
             if state.in_flight.is_settled() && !state.has_suspects_to_send() {
                 let has_nacked = !state.nacked.is_empty() && !state.nacked.names().is_empty();
                 state.nacked.retry.schedule(has_nacked, waits, now);
@@ -443,7 +445,10 @@ impl Turn {
             return outcome;
         }
         let lookups = state.awaited_lookups(set);
-        self.awaits_lookup |= !lookups.is_empty();
+        let published = self.publication.snapshot();
+        self.awaits_lookup |= lookups
+            .iter()
+            .any(|name| state.is_looked_up(name, published));
         state.replies.clear();
         for name in lookups {
             state.replies.add(name, ReplyReason::Subscribed);

@@ -32,8 +32,7 @@ pub(crate) struct Clocks {
 impl Clocks {
     /// Whether the next stream needs none of this.
     pub(crate) fn is_empty(&self) -> bool {
-        let may_start_without_clusters =
-            self.may_be_warming || self.cluster_stream == ClusterStream::Elsewhere;
+        let may_start_without_clusters = self.may_be_warming || self.cluster_stream.is_elsewhere();
         self.waits.is_empty()
             && self.removals.is_empty()
             && !self.has_stepped_aside
@@ -47,9 +46,7 @@ impl Clocks {
             size += name.len() + BYTES_PER_NAME;
         }
         if let Some(answered) = &self.answered_clusters {
-            for name in &answered.uncertain {
-                size += name.len() + size_of::<Name>();
-            }
+            size += answered.size();
         }
         size
     }

@@ -11,6 +11,9 @@
 //! | The previous stream concluded that the clusters come from elsewhere. | elsewhere |
 //! | The node has a CDS stream to this server. | elsewhere |
 //! | No request for clusters follows within the time limit of a wait. | elsewhere |
+//!
+//! The last row is a guess, which is good enough to end waits. It is not good enough to report that the client has the publication: a
+//! client that subscribes to the endpoints of published clusters stays [overdue](ClusterStream::Overdue), and does not settle.
 
 use core::time::Duration;
 
@@ -26,6 +29,16 @@ pub(super) enum ClusterStream {
     Requested,
     /// Another stream, or the bootstrap.
     Elsewhere,
+    /// The request has not come within the time limit, although the client seems to have published clusters. One of them may warm
+    /// for that long.
+    Overdue,
+}
+
+impl ClusterStream {
+    /// Whether the stream has no transitions, because it does not expect a request for clusters.
+    pub(super) fn is_elsewhere(self) -> bool {
+        matches!(self, Self::Elsewhere | Self::Overdue)
+    }
 }
 
 /// The knowledge of one stream about the request for clusters.
@@ -34,6 +47,8 @@ pub(super) struct ClusterRequest {
     stream: ClusterStream,
     /// Only while the stream of clusters is [unknown](ClusterStream::Unknown).
     awaited_since: Option<Duration>,
+    /// The request is awaited, and the client may lack published clusters until it comes.
+    is_missed: bool,
 }
 
 impl ClusterRequest {
@@ -47,13 +62,40 @@ impl ClusterRequest {
     }
 
     pub(super) fn note_requested(&mut self) {
-        self.stream = ClusterStream::Requested;
-        self.awaited_since = None;
+        self.conclude(ClusterStream::Requested);
     }
 
     pub(super) fn note_elsewhere(&mut self) {
-        self.stream = ClusterStream::Elsewhere;
+        self.conclude(ClusterStream::Elsewhere);
+    }
+
+    /// Ends the wait for the request at its time limit.
+    pub(super) fn give_up(&mut self, cx: &Context<'_>) {
+        if self.is_missed && subscribes_to_published_cluster(cx) {
+            self.conclude(ClusterStream::Overdue);
+        } else {
+            self.conclude(ClusterStream::Elsewhere);
+        }
+    }
+
+    fn conclude(&mut self, stream: ClusterStream) {
+        self.stream = stream;
         self.awaited_since = None;
+        self.is_missed = false;
+    }
+
+    /// Whether the server waits for the request, and the client may lack published clusters meanwhile.
+    pub(super) fn is_missed(&self) -> bool {
+        self.is_missed
+    }
+
+    /// When a missed request is overdue, unless it is already.
+    pub(super) fn deadline(&self, cx: &Context<'_>) -> Option<Duration> {
+        let since = self.awaited_since?;
+        if !self.is_missed || self.is_overdue(cx) {
+            return None;
+        }
+        Some(since.saturating_add(cx.times.max_update_delay()))
     }
 
     /// Whether the server waits for a request that may never come.
@@ -64,6 +106,10 @@ impl ClusterRequest {
     /// Starts the wait for the request, unless it is running.
     pub(super) fn start_waiting(&mut self, cx: &Context<'_>) {
         self.awaited_since.get_or_insert(cx.now);
+        // A client that requests only endpoints has its clusters from elsewhere, even if they are published.
+        let has_listeners = cx.referrers().any(|client| client.is_wildcard());
+        let published = cx.published_clusters();
+        self.is_missed = has_listeners && published.is_some_and(|set| set.wildcard_len() > 0);
     }
 
     /// Whether a warming Envoy would have requested clusters by now.
@@ -73,4 +119,17 @@ impl ClusterRequest {
         };
         cx.has_passed(since, cx.times.max_update_delay())
     }
+}
+
+/// Whether the client subscribes on this stream to the endpoints of a published cluster.
+fn subscribes_to_published_cluster(cx: &Context<'_>) -> bool {
+    let Some(endpoints) = cx.endpoints() else {
+        return false;
+    };
+    for name in endpoints.subscription().names().iter() {
+        if cx.referrers_of(cx.endpoint_type, name).next().is_some() {
+            return true;
+        }
+    }
+    false
 }

@@ -9,11 +9,10 @@
 //! | 1 s | The client ACKs the endpoints of `fast`. | is committed | waits until 20 s |
 //! | 20 s | The time limit ends. | | is committed early, with `Event::SteppedAside` |
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, ResourceSet, TypeUrl};
+use portolan_core::{ResourceSet, TypeUrl};
 
 use super::acked_sets::AckedSets;
 use super::changes::{ChangedTypes, TypeChange};
@@ -27,7 +26,7 @@ use super::times::{Limit, earliest};
 use super::units::Unit;
 use super::update_reports::{UpdateReports, stepped_aside};
 use super::waits::{Wait, Waits};
-use super::warming::{NewCluster, Warming};
+use super::warming::Warming;
 use crate::{StepAsideReason, Variant};
 
 /// The delayed resources of all types, requested or not. The client keeps their previous versions, or has none.
@@ -126,7 +125,6 @@ impl DelayedUpdates {
         cx: &Context<'_>,
         changes: &[TypeChange<'_>],
         candidates: Candidates,
-        is_resuming: bool,
         previous_stream: &PreviousStream,
         plan: &mut Plan,
     ) {
@@ -135,12 +133,12 @@ impl DelayedUpdates {
         let mut restored = previous_stream.waits();
         restored.note_publication(cx);
         self.deadline = None;
-        let ack_blockers = self.ack_blockers(cx, &candidates.new_clusters, is_resuming);
+        let ack_blockers = candidates.new_clusters.ack_blockers();
 
         for unit in candidates.units {
             let clusters = candidates.new_clusters.of_unit(&unit);
             let mut wait = Wait::continued(cx, &unit, &clusters, &last_plan, &restored);
-            let ends = wait.update(cx, &unit, &clusters, &ack_blockers);
+            let ends = wait.update(cx, &unit, &clusters, ack_blockers);
             let Some(slowest) = ends.iter().max_by_key(|end| end.at) else {
                 // All new clusters of this unit are active.
                 continue;
@@ -170,22 +168,6 @@ impl DelayedUpdates {
         } else {
             self.spans_reconnect = candidates.spans_reconnect;
         }
-    }
-
-    /// Some of the clusters that may be warming, if a unit depends on the ACK of clusters. Envoy delays this ACK until none is.
-    fn ack_blockers(
-        &self,
-        cx: &Context<'_>,
-        new_clusters: &NewClusters,
-        is_resuming: bool,
-    ) -> BTreeSet<Name> {
-        let needed = new_clusters.all();
-        if !needed.values().any(NewCluster::awaits_ack) {
-            return BTreeSet::new();
-        }
-        // One more than all units need is enough to find a cluster of another change for each.
-        self.warming
-            .possibly_warming(cx, is_resuming, needed.len() + 1)
     }
 
     /// Ends all delays, because no cluster needs a wait.

@@ -4,7 +4,7 @@
 use alloc::collections::BTreeSet;
 
 use portolan_core::{Name, References, Resource, Selection, Snapshot, TypeUrl};
-use portolan_references::Moves;
+use portolan_references::{Moves, has_only_unhealthy};
 
 use super::changes::TypeChange;
 use super::client_state::ClientState;
@@ -63,6 +63,19 @@ pub(super) fn is_empty(cx: &Context<'_>, cluster: &Resource) -> bool {
         if let Some(published) = cx.published_endpoints()
             && let Some(assignment) = published.get(name)
             && cx.facts(assignment).is_empty()
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether the published load assignment of a cluster has no endpoints, or marks all of them as unhealthy.
+pub(super) fn is_failing(cx: &Context<'_>, cluster: &Resource) -> bool {
+    for name in cx.facts(cluster).references_to(cx.endpoint_type) {
+        if let Some(published) = cx.published_endpoints()
+            && let Some(assignment) = published.get(name)
+            && (cx.facts(assignment).is_empty() || has_only_unhealthy(&assignment.body()))
         {
             return true;
         }

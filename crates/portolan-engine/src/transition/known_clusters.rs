@@ -7,6 +7,9 @@
 //! | has requested clusters on this stream | it reported or answered this version |
 //! | has not, and the memory of its previous stream fits its versions | it answered this version there |
 //! | has not, and its previous stream is unknown | the cluster was published at the reconnect, and a later change refers to it |
+//!
+//! The memory also has the clusters that were in flight. They stay so until the client requests clusters, so a reconnect neither adds
+//! evidence nor takes it away.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -19,6 +22,7 @@ use super::client_state::{ClientState, Status};
 use super::context::{Context, clusters_of};
 use super::resumed_resources::clusters_of_version;
 use super::times::RESUME_TIME;
+use crate::Nonce;
 
 /// The most clusters without an ACK that the next stream learns about. With more, it treats the previous stream as unknown.
 const MAX_UNCERTAIN: usize = 64;
@@ -39,6 +43,8 @@ pub(super) enum Novelty {
 pub(super) struct KnownClusters {
     /// The clusters that the client reported, or that it had been sent when it had last answered all responses.
     answered: Option<ResourceSet>,
+    /// The clusters that the previous stream sent after `answered`, until the client requests clusters.
+    unanswered: Vec<UnansweredCluster>,
     /// Only while a resumed client has not requested clusters.
     reconnect: Option<Box<Reconnect>>,
     /// Since `answered`, a publication has removed an assignment without its cluster. The client keeps such endpoints.
@@ -56,7 +62,32 @@ struct Reconnect {
 pub(super) struct AnsweredClusters {
     version: Version,
     /// The clusters of this version that the client has NACKed, or whose change or removal it has not answered.
-    pub(super) uncertain: Vec<Name>,
+    uncertain: Vec<Name>,
+    unanswered: Vec<UnansweredCluster>,
+}
+
+impl AnsweredClusters {
+    /// The approximate size of its lists in memory, in bytes.
+    pub(super) fn size(&self) -> usize {
+        let mut size = 0;
+        for name in &self.uncertain {
+            size += size_of::<Name>() + name.len();
+        }
+        for cluster in &self.unanswered {
+            size += size_of::<UnansweredCluster>();
+            size += cluster.name.len() + cluster.version.as_str().len();
+        }
+        size
+    }
+}
+
+/// A new or changed cluster that was in flight at the end of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct UnansweredCluster {
+    pub(super) name: Name,
+    pub(super) version: Version,
+    /// Otherwise its response may have been lost with the stream.
+    is_received: bool,
 }
 
 impl KnownClusters {
@@ -93,6 +124,18 @@ impl KnownClusters {
         // The set also has the on-demand clusters to which the client did not subscribe.
         let answered = self.answered.as_ref();
         !cluster.on_demand() && answered.is_some_and(|answered| has_same(answered, cluster))
+    }
+
+    /// Whether the client received this version of a cluster on its previous stream, and did not answer it.
+    pub(super) fn was_in_flight(&self, cluster: &Resource) -> bool {
+        self.unanswered.iter().any(|sent| {
+            sent.is_received && sent.name == *cluster.name() && sent.version == *cluster.version()
+        })
+    }
+
+    /// The clusters that the client did not answer on its previous stream. Empty once it has requested clusters.
+    pub(super) fn unanswered(&self) -> &[UnansweredCluster] {
+        &self.unanswered
     }
 
     /// Whether a cluster has certainly never served a request: the client has not answered it, and was never sent its assignment.
@@ -164,6 +207,7 @@ impl KnownClusters {
     /// Starts from the first request for clusters, which replaces the memory of the previous stream.
     pub(super) fn note_report(&mut self, reported: Option<ResourceSet>) {
         self.answered = reported;
+        self.unanswered = Vec::new();
     }
 
     /// Starts from the memory of the previous stream, before the request for clusters.
@@ -174,6 +218,7 @@ impl KnownClusters {
         memory: Option<&AnsweredClusters>,
     ) {
         self.answered = None;
+        self.unanswered = memory.map_or_else(Vec::new, |memory| memory.unanswered.clone());
         if let Some(memory) = memory
             && let Some(clusters) = clusters_of_version(cx, view, memory.version.as_str())
         {
@@ -185,12 +230,17 @@ impl KnownClusters {
         }
     }
 
-    /// The memory for the next stream.
-    pub(super) fn memory(&self, clusters: &dyn ClientState) -> Option<AnsweredClusters> {
+    /// The memory for the next stream of a client that has read the responses up to `read`.
+    pub(super) fn memory(
+        &self,
+        clusters: &dyn ClientState,
+        read: Option<Nonce>,
+    ) -> Option<AnsweredClusters> {
         let answered = self.answered.as_ref()?;
         let mut uncertain = Vec::from_iter(clusters.unreplaced().names());
         let sent = clusters.delivered().base().unwrap_or(answered);
-        for name in sent.diff_from(answered).names() {
+        let changes = sent.diff_from(answered);
+        for name in changes.names() {
             if answered.held(name).is_some() {
                 uncertain.push(name.clone());
             }
@@ -200,11 +250,41 @@ impl KnownClusters {
         if uncertain.len() > MAX_UNCERTAIN {
             return None;
         }
+
+        let mut unanswered = Vec::new();
+        for cluster in changes.upserts() {
+            let name = cluster.name();
+            if !clusters.has_version(cluster) || clusters.unreplaced().contains(name) {
+                continue;
+            }
+            if unanswered.len() == MAX_UNCERTAIN {
+                return None;
+            }
+            unanswered.push(UnansweredCluster {
+                name: name.clone(),
+                version: cluster.version().clone(),
+                is_received: is_received(clusters, name, read),
+            });
+        }
         Some(AnsweredClusters {
             version: answered.version().clone(),
             uncertain,
+            unanswered,
         })
     }
+}
+
+/// Whether a client that is still warming at its reconnect has received the newest version of a cluster.
+fn is_received(clusters: &dyn ClientState, name: &Name, read: Option<Nonce>) -> bool {
+    // Without the oldest unanswered response, nothing would be warming.
+    let received = read.max(clusters.oldest_in_flight());
+    if clusters.newest_response() <= received || !clusters.awaits(name) {
+        return true;
+    }
+    // One of the later responses may have the cluster.
+    let awaited = clusters.awaited();
+    let responses = awaited.iter().filter(|awaited| **awaited == name).count();
+    responses == 1 && clusters.status(name, received) == Status::InFlight
 }
 
 fn has_same(clusters: &ResourceSet, cluster: &Resource) -> bool {

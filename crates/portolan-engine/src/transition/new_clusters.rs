@@ -26,11 +26,18 @@ pub(super) struct NewClusters {
     moves_to_empty: BTreeSet<(Key, Name)>,
     /// The comparisons of the resources that newly refer to a cluster without endpoints.
     moves: BTreeMap<Key, Moves>,
+    /// See [`ack_blockers`](Self::ack_blockers).
+    ack_blockers: BTreeSet<Name>,
 }
 
 impl NewClusters {
     pub(super) fn all(&self) -> &BTreeMap<Name, NewCluster> {
         &self.clusters
+    }
+
+    /// Some of the clusters that may be warming, if a unit depends on the ACK of clusters. Envoy delays this ACK until none is.
+    pub(super) fn ack_blockers(&self) -> &BTreeSet<Name> {
+        &self.ack_blockers
     }
 
     pub(super) fn inactive_mut(&mut self) -> impl Iterator<Item = (&Name, &mut NewCluster)> {
@@ -122,6 +129,13 @@ impl NewClusterSearch<'_> {
             change.new_references(self.cx, |reference| {
                 self.visit(change, reference, &mut found)
             });
+        }
+        if found.clusters.values().any(NewCluster::awaits_ack) {
+            // One more than all units need is enough to find a cluster of another change for each.
+            let max = found.clusters.len() + 1;
+            found.ack_blockers =
+                self.warming
+                    .possibly_warming(self.cx, self.known_clusters, self.is_resuming, max);
         }
         found
     }

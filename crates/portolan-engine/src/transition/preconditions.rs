@@ -18,7 +18,7 @@ use portolan_core::{Name, Reference, Resource, Snapshot};
 
 use super::changes::TypeChange;
 use super::context::Context;
-use super::empty_clusters::is_empty;
+use super::empty_clusters::is_failing;
 use super::plan::Key;
 use super::units::{Obstacle, Unit};
 use crate::StepAsideReason;
@@ -40,7 +40,7 @@ impl Preconditions<'_> {
     pub(super) fn mark(&self, units: &mut [Unit]) {
         let mut short_wait_causes = Vec::new();
         for change in self.changes {
-            self.find_moves_from_empty_clusters(change, &mut short_wait_causes);
+            self.find_moves_from_failing_clusters(change, &mut short_wait_causes);
             find_waiting_requests(change, &mut short_wait_causes);
         }
         for unit in units {
@@ -143,8 +143,8 @@ impl Preconditions<'_> {
         }
     }
 
-    /// Finds the resources that stop using a cluster without endpoints. A long wait would only prolong their failures.
-    fn find_moves_from_empty_clusters(
+    /// Finds the resources that stop using a cluster without healthy endpoints. A long wait would only prolong their failures.
+    fn find_moves_from_failing_clusters(
         &self,
         change: &TypeChange<'_>,
         found: &mut Vec<(Key, Obstacle)>,
@@ -158,7 +158,7 @@ impl Preconditions<'_> {
             .for_each_dropped_reference(&change.from, cx.config.references(), |dropped| {
                 if dropped.target() == cx.cluster_type.url()
                     && let Some(cluster) = old_clusters.get(dropped.name())
-                    && is_empty(cx, cluster)
+                    && is_failing(cx, cluster)
                 {
                     let why = Obstacle::by(StepAsideReason::BackendLeft, dropped.name());
                     found.push((change.key(dropped.referrer()), why));

@@ -142,12 +142,7 @@ impl Warming {
         known: &KnownClusters,
         is_resuming: bool,
     ) -> NewCluster {
-        let status = if cx.clusters().is_none() && known.has_answered(cluster) {
-            // The client ACKed the cluster on its previous stream, and this stream cannot have changed it.
-            self.endpoints_status(cx, cluster, is_resuming)
-        } else {
-            self.status(cx, cluster, is_resuming)
-        };
+        let status = self.status(cx, cluster, known, is_resuming);
         let mut novelty = Novelty::Known;
         if status != Status::Acked {
             novelty = known.novelty(cx, cluster);
@@ -158,15 +153,24 @@ impl Warming {
     /// The status of a cluster together with its endpoints. The cluster is active if it is [`Status::Acked`].
     ///
     /// The server re-sends endpoints after their cluster changed, so their ACK proves that the client has the cluster.
-    fn status(&self, cx: &Context<'_>, cluster: &Resource, is_resuming: bool) -> Status {
+    fn status(
+        &self,
+        cx: &Context<'_>,
+        cluster: &Resource,
+        known: &KnownClusters,
+        is_resuming: bool,
+    ) -> Status {
         let endpoints = self.endpoints_status(cx, cluster, is_resuming);
         let has_endpoints_here = cx.endpoints().is_some();
         let endpoints_suffice =
             has_endpoints_here && cx.facts(cluster).ready_when() == ReadyWhen::ChildAcked;
         let Some(client) = cx.clusters() else {
             // An Envoy that reconnects while a cluster is warming requests the endpoints of its clusters, but no clusters.
-            return if endpoints_suffice {
+            // So this stream cannot have changed the cluster, and it is where the previous one left it.
+            return if endpoints_suffice || known.has_answered(cluster) {
                 endpoints
+            } else if known.was_in_flight(cluster) {
+                endpoints.min(Status::InFlight)
             } else {
                 Status::Unsent
             };
@@ -211,19 +215,20 @@ impl Warming {
     pub(super) fn possibly_warming(
         &self,
         cx: &Context<'_>,
+        known: &KnownClusters,
         is_resuming: bool,
         max: usize,
     ) -> BTreeSet<Name> {
-        let mut found = BTreeSet::new();
         let Some(client) = cx.clusters() else {
-            return found;
+            return self.possibly_warming_at_reconnect(cx, known, is_resuming);
         };
+        let mut found = BTreeSet::new();
         let Some(sent) = client.delivered().base() else {
             return found;
         };
         for name in client.awaited() {
             if let Some(cluster) = sent.get(name)
-                && self.may_be_warming(cx, cluster, is_resuming)
+                && self.may_be_warming(cx, cluster, known, is_resuming)
             {
                 found.insert(cluster.name().clone());
                 if found.len() >= max {
@@ -234,15 +239,45 @@ impl Warming {
         found
     }
 
+    /// The clusters of the previous stream that may keep the client from requesting clusters.
+    fn possibly_warming_at_reconnect(
+        &self,
+        cx: &Context<'_>,
+        known: &KnownClusters,
+        is_resuming: bool,
+    ) -> BTreeSet<Name> {
+        let mut found = BTreeSet::new();
+        for sent in known.unanswered() {
+            let published = cx.published_clusters().and_then(|set| set.get(&sent.name));
+            let may_be_warming = match published {
+                Some(cluster) if *cluster.version() == sent.version => {
+                    self.may_be_warming(cx, cluster, known, is_resuming)
+                }
+                // The client keeps the version that it was sent, whose content the server does not remember.
+                _ => true,
+            };
+            if may_be_warming {
+                found.insert(sent.name.clone());
+            }
+        }
+        found
+    }
+
     /// For a cluster in a response that the client has not answered.
-    fn may_be_warming(&self, cx: &Context<'_>, cluster: &Resource, is_resuming: bool) -> bool {
+    fn may_be_warming(
+        &self,
+        cx: &Context<'_>,
+        cluster: &Resource,
+        known: &KnownClusters,
+        is_resuming: bool,
+    ) -> bool {
         if self.is_resumed(cluster) {
             return false;
         }
         match cx.facts(cluster).ready_when() {
             ReadyWhen::Sent => false,
             // Endpoints that are in flight end the warming within a round trip.
-            ReadyWhen::ChildAcked => self.status(cx, cluster, is_resuming) == Status::Unsent,
+            ReadyWhen::ChildAcked => self.status(cx, cluster, known, is_resuming) == Status::Unsent,
             _ => true,
         }
     }

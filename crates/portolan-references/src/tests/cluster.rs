@@ -83,6 +83,26 @@ fn b72_endpoints_from_another_management_server_are_on_a_separate_stream() {
 }
 
 #[test]
+fn an_assignment_is_unhealthy_only_if_all_its_endpoints_are() {
+    let is_unhealthy = |localities: &str| {
+        let text = format!(r#"cluster_name: "c" {localities}"#);
+        crate::has_only_unhealthy(&body(&ENDPOINT, &text))
+    };
+    let failing = "endpoints { lb_endpoints { health_status: UNHEALTHY } lb_endpoints { health_status: TIMEOUT } }";
+    assert!(is_unhealthy(failing));
+    assert!(!is_unhealthy("endpoints {}"));
+    for other in [
+        "lb_endpoints {}",
+        "lb_endpoints { health_status: DRAINING }",
+        "lb_endpoints { health_status: DEGRADED }",
+        r#"leds_cluster_locality_config { leds_config @ADS leds_collection_name: "x" }"#,
+    ] {
+        let localities = format!("{failing} endpoints {{ {other} }}");
+        assert!(!is_unhealthy(&localities), "{other}");
+    }
+}
+
+#[test]
 fn an_assignment_without_endpoints_is_empty() {
     let is_empty = |text: &str| facts(&ENDPOINT, text).is_empty();
     assert!(is_empty(r#"cluster_name: "c""#));

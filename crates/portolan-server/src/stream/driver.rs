@@ -45,6 +45,9 @@ const EVENTS_PER_ITERATION: usize = 64;
 /// streams one by one, and that one would remove the clusters that the delayed routes still use.
 const CLUSTER_STREAM_POLL: Duration = Duration::from_millis(100);
 
+/// The same while only the status waits, which can last as long as a cluster warms.
+const SLOW_CLUSTER_STREAM_POLL: Duration = Duration::from_secs(2);
+
 #[derive(Debug)]
 pub(super) struct Driver<'a> {
     stream: &'a mut OpenStream,
@@ -215,7 +218,7 @@ impl<'a> Driver<'a> {
         if self.session.poll_timeout().is_some_and(|due| due <= now) {
             self.session.handle_timeout(now);
         }
-        if self.session.may_wait_in_vain()
+        if (self.session.may_wait_in_vain() || self.session.may_be_unsettled_in_vain())
             && self
                 .stream
                 .server
@@ -454,6 +457,8 @@ impl<'a> Driver<'a> {
         let mut poll = None;
         if self.session.may_wait_in_vain() {
             poll = Some(Instant::now() + CLUSTER_STREAM_POLL);
+        } else if self.session.may_be_unsettled_in_vain() {
+            poll = Some(Instant::now() + SLOW_CLUSTER_STREAM_POLL);
         }
         let deadlines = [session, end, start, resend, poll, self.stream.stalls_at()];
         deadlines.into_iter().flatten().min()

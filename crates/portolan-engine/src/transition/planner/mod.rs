@@ -117,6 +117,7 @@ impl Planner {
         let expects_clusters = self.resume.expects_clusters(cx);
         self.known_clusters
             .begin_plan(cx, self.permitted.snapshot(), expects_clusters);
+        self.review_cluster_request(cx);
         let mut plan = Plan::new(target);
         if self.overriding.is_active() {
             self.plan_override(cx, &mut plan);
@@ -132,7 +133,8 @@ impl Planner {
             None => self.baseline = Baseline::Unknown,
         }
         let end_of_delay = earliest(self.updates.deadline(), self.removals.deadline(cx.times));
-        self.deadline = earliest(end_of_delay, self.resume.deadline());
+        let end_of_reconnect = earliest(self.resume.deadline(), self.cluster_request.deadline(cx));
+        self.deadline = earliest(end_of_delay, end_of_reconnect);
         Some(plan)
     }
 

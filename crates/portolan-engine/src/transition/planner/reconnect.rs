@@ -40,7 +40,7 @@ impl Planner {
                 self.cluster_request.note_elsewhere();
             }
         }
-        if self.cluster_request.stream() == ClusterStream::Elsewhere {
+        if self.cluster_request.stream().is_elsewhere() {
             // This stream has no transitions, so the client's resources do not matter.
             claim = Claim::Nothing;
         }
@@ -49,20 +49,26 @@ impl Planner {
 
     /// Stops expecting a request for clusters when it is overdue. A running wait keeps its full time.
     pub(super) fn review_cluster_request(&mut self, cx: &Context<'_>) {
-        if self.cluster_request.stream() != ClusterStream::Unknown
-            || !self.resume.expects_clusters(cx)
-        {
+        if self.cluster_request.stream() != ClusterStream::Unknown {
             return;
         }
-        self.cluster_request.start_waiting(cx);
+        if self.resume.expects_clusters(cx) {
+            self.cluster_request.start_waiting(cx);
+        }
         if self.cluster_request.is_overdue(cx) && self.updates.is_empty() {
-            self.note_clusters_elsewhere();
+            self.cluster_request.give_up(cx);
+            self.resume.forget_claims();
         }
     }
 
     /// Whether an update waits for a request for clusters that may never come.
     pub(crate) fn may_wait_in_vain(&self) -> bool {
         self.cluster_request.is_awaited() && !self.updates.is_empty()
+    }
+
+    /// Whether the settlement waits for a request for clusters that may never come.
+    pub(crate) fn may_be_unsettled_in_vain(&self) -> bool {
+        self.cluster_request.is_missed() || self.cluster_request.stream() == ClusterStream::Overdue
     }
 
     /// Stops expecting a request for clusters. The next plan ends all delays.
@@ -79,11 +85,17 @@ impl Planner {
         self.updates.note_stepped_aside();
     }
 
-    /// Whether the previous stream ended during a transition, and the client has not requested clusters on this one. Envoy does not
-    /// while a cluster is warming, so it lacks some of the publication although it has answered all responses.
+    /// Whether the server expects that a reconnected client requests clusters. Envoy does not while a cluster is warming, so it lacks
+    /// some of the publication although it has answered all responses.
     pub(crate) fn awaits_clusters(&self) -> bool {
-        self.cluster_request.stream() == ClusterStream::Expected
-            && (self.resume.has_claims() || self.overriding.is_active())
+        let is_expected = self.cluster_request.stream() == ClusterStream::Expected
+            && (self.resume.has_claims() || self.overriding.is_active());
+        is_expected || self.cluster_request.is_missed()
+    }
+
+    /// Like [`awaits_clusters`](Self::awaits_clusters), but also after the server has stopped waiting for the request.
+    pub(crate) fn may_lack_clusters(&self) -> bool {
+        self.awaits_clusters() || self.cluster_request.stream() == ClusterStream::Overdue
     }
 
     /// Whether the client requested a type since the last plan. It may have resources that must not be removed yet.
@@ -195,7 +207,7 @@ impl Planner {
         };
         if let Some(clusters) = clusters_of(client) {
             clocks.may_be_warming = clusters.oldest_in_flight().is_some();
-            clocks.answered_clusters = self.known_clusters.memory(clusters);
+            clocks.answered_clusters = self.known_clusters.memory(clusters, read);
         }
         let listeners = config.type_with(Draining::KeepsVersion);
         let names_listeners = client.iter().any(|state| {

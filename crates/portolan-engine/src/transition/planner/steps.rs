@@ -34,7 +34,6 @@ enum Waiting<'a> {
 impl Planner {
     /// Plans updates before removals, because each delayed update keeps the clusters of its previous version.
     pub(super) fn plan_transition(&mut self, cx: &Context<'_>, view: &dyn View, plan: &mut Plan) {
-        self.review_cluster_request(cx);
         let has_new_type = self.has_new_type();
         let mut delayable = Delayable::All;
         if has_new_type {
@@ -196,14 +195,8 @@ impl Planner {
             Some(_) if self.is_starting(cx) => self.updates.commit_for_new_client(cx, plan),
             Some(new_clusters) => {
                 let candidates = self.find_candidates(cx, changes, new_clusters, waiting);
-                self.updates.plan(
-                    cx,
-                    referrers,
-                    candidates,
-                    is_resuming,
-                    &self.previous_stream,
-                    plan,
-                );
+                self.updates
+                    .plan(cx, referrers, candidates, &self.previous_stream, plan);
             }
             // Most changes of routes end here, without the cost of finding their units.
             None => self.updates.commit_all(cx, plan),

@@ -25,3 +25,4 @@ mod stuck;
 mod units;
 mod unknown_nacks;
 mod virtual_hosts;
+mod warming_reconnects;

@@ -317,3 +317,14 @@ fn routes_do_not_wait_after_their_listener_was_sent_during_a_reconnect() {
         ],
     );
 }
+
+#[test]
+fn the_valid_listener_of_a_nacked_response_is_removed_during_a_reconnect() {
+    let added = [BreakListener(0), Listener(1, Routes(0), false)];
+    for removal in [&[RemoveListener(1)][..], &[RemoveListener(1), Repair]] {
+        check(
+            &[],
+            &[(Connected, &added, 1_000), (Reconnect, removal, 30_000)],
+        );
+    }
+}
