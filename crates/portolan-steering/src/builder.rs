@@ -6,12 +6,12 @@ use portolan_core::{Node, NodeHash, Peer, References, TypeUrl};
 
 use crate::archive::Secrets;
 use crate::cache::SteeredCache;
-use crate::groups::Groups;
-use crate::plan::RolloutPlan;
+use crate::commands::Steering;
+use crate::driver::stores::Stores;
+use crate::registry::Groups;
+use crate::rollout::plan::RolloutPlan;
 use crate::settings::{Settings, Sharing};
-use crate::steering::Steering;
 use crate::store::{ArchiveStore, DecisionStore, MemoryStore, Records};
-use crate::stores::Stores;
 
 /// Configures [`Steering`]. Rollbacks need no settings. All replicas should have the same ones.
 #[derive(Debug)]
@@ -177,7 +177,7 @@ impl SteeringBuilder {
         let stores = Stores::new(records, self.disk, self.secrets);
         let groups = Groups::start(Arc::new(self.settings), Arc::new(stores));
         #[cfg(feature = "metrics")]
-        groups.spawn_task(crate::metrics::record(Arc::downgrade(&groups)));
+        groups.spawn_task(crate::status::metrics::record(Arc::downgrade(&groups)));
         SteeredCache::new(Steering::new(groups), writer, reader)
     }
 }

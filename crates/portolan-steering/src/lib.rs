@@ -42,63 +42,44 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod archive;
-mod boot;
 mod builder;
 mod cache;
 mod clock;
-mod compose;
-mod config;
-mod config_types;
+mod commands;
+mod configuration;
 mod coordinator;
-mod decision_change;
 mod decisions;
 mod driver;
-mod event;
 mod fleet;
-mod fleet_commands;
 mod group;
-mod groups;
-mod hold;
-mod inspection;
-mod key;
-mod ledger;
-#[cfg(feature = "metrics")]
-mod metrics;
-mod order;
-mod plan;
 mod quarantine;
-mod reason;
+mod registry;
 mod replication;
 mod rollout;
 mod settings;
 mod status;
-mod steering;
 mod store;
-mod store_error;
-mod stores;
-mod view;
 
 #[doc(hidden)]
 pub use crate::archive::PastUpdate;
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
-pub use crate::config::{ConfigId, InvalidConfigId};
-pub use crate::decision_change::Until;
-pub use crate::event::{Event, EventKind};
+pub use crate::commands::{Steering, SteeringError};
+pub use crate::configuration::{ConfigId, InvalidConfigId};
+pub use crate::decisions::change::Until;
+pub use crate::fleet::order::Revision;
 pub use crate::fleet::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };
 #[doc(hidden)]
 pub use crate::group::{PlacedNode, Placement, PlannedStep, Reception};
-pub use crate::hold::{Hold, HoldCause};
-pub use crate::order::Revision;
-pub use crate::plan::{Canary, RolloutPlan, Step};
+pub use crate::rollout::plan::{Canary, RolloutPlan, Step};
 pub use crate::settings::Sharing;
+pub use crate::status::event::{Event, EventKind};
+pub use crate::status::hold::{Hold, HoldCause};
 pub use crate::status::{
     GroupStatus, PastConfig, QuarantineStatus, RollbackPreview, RollbackStatus, RolloutStatus,
 };
-pub use crate::steering::{Steering, SteeringError};
 #[cfg(feature = "disk")]
 pub use crate::store::DiskStore;
-pub use crate::store::{DecisionStore, MemoryStore, StoreFuture};
-pub use crate::store_error::StoreError;
+pub use crate::store::{DecisionStore, MemoryStore, StoreError, StoreFuture};

@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::event::Event;
-use crate::store_error::StoreError;
+use crate::status::event::Event;
+use crate::store::StoreError;
 
 /// With more pending changes than this, the store has been unreachable for a while.
 pub(crate) const BACKLOG: usize = 64;

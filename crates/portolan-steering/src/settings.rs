@@ -7,9 +7,9 @@ use portolan_core::{Node, Peer, References};
 use portolan_references::EnvoyReferences;
 
 use crate::clock::Clock;
-use crate::config::{ConfigId, Target};
-use crate::config_types::ConfigTypes;
-use crate::plan::RolloutPlan;
+use crate::configuration::types::ConfigTypes;
+use crate::configuration::{ConfigId, Target};
+use crate::rollout::plan::RolloutPlan;
 
 /// The groups that share their rollouts, see [`SteeringBuilder::with_sharing`](crate::SteeringBuilder::with_sharing).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

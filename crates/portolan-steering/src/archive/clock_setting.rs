@@ -3,7 +3,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::boot::Boot;
+use crate::clock::Boot;
 
 /// The setting of the wall clock by which the times of an archive are given.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -11,8 +11,7 @@ use std::time::SystemTime;
 
 use super::clock_setting::ClockSetting;
 use super::state::Archive;
-use crate::boot::Boot;
-use crate::clock::is_step;
+use crate::clock::{Boot, is_step};
 
 impl Archive {
     /// Must run before the archive gets a new time. Returns whether a time has moved.
@@ -64,7 +63,7 @@ mod tests {
 
     use super::*;
     use crate::archive::{Encoder, Period, Secrets, decode};
-    use crate::config::Config;
+    use crate::configuration::Config;
 
     fn at(seconds: u64) -> SystemTime {
         UNIX_EPOCH + Duration::from_secs(seconds)

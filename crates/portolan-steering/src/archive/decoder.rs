@@ -15,9 +15,9 @@ use super::messages::{
 use super::secrets::Secrets;
 use super::state::Archive;
 use super::updates::Updates;
-use crate::config::{Config, ConfigId, Omitted, label_of};
-use crate::config_types::ConfigTypes;
-use crate::store_error::StoreError;
+use crate::configuration::types::ConfigTypes;
+use crate::configuration::{Config, ConfigId, Omitted, label_of};
+use crate::store::StoreError;
 
 /// Reads an archive that contains its resources: a log that is followed by its index.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Archive, StoreError> {

@@ -14,8 +14,8 @@ use super::messages::{
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
 use super::stored_resource::StoredResource;
-use crate::config::{Config, Omitted};
-use crate::config_types::ConfigTypes;
+use crate::configuration::types::ConfigTypes;
+use crate::configuration::{Config, Omitted};
 
 /// Continues a log.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use super::clock_setting::ClockSetting;
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
-use crate::config::{Config, ConfigId, Target, set_of};
-use crate::config_types::ConfigTypes;
+use crate::configuration::types::ConfigTypes;
+use crate::configuration::{Config, ConfigId, Target, set_of};
 use crate::decisions::DecisionChange;
-use crate::ledger::GroupLedger;
+use crate::decisions::ledger::GroupLedger;
 use crate::settings::Settings;
 
 /// The number of sent sets of each type.
@@ -37,7 +37,7 @@ pub(crate) struct Archive {
     pub(crate) ledger: GroupLedger,
     /// From the settings; not stored.
     pub(crate) types: ConfigTypes,
-    /// The [fingerprint](crate::key) of the group key. Earlier releases stored none.
+    /// The [fingerprint](crate::registry::key) of the group key. Earlier releases stored none.
     pub(crate) key: Option<u64>,
     /// About the last time at which the group had a stream, or the epoch if it never had one. Earlier releases stored none.
     pub(crate) last_used: Option<SystemTime>,

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, ConfigId};
+use crate::configuration::{Config, ConfigId};
 
 /// A time during which the nodes that are not canaries got one configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use portolan_core::{Name, Snapshot, TypeUrl};
 
-use crate::config_types::ConfigTypes;
+use crate::configuration::types::ConfigTypes;
 
 /// The number of entries of each type, so that constant changes of endpoints do not displace the renewal of a secret.
 const MAX_OF_TYPE: usize = 16;

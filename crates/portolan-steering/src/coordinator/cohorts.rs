@@ -10,9 +10,9 @@ use tokio::task::{JoinSet, yield_now};
 
 use super::intake::Intake;
 use super::member::{BATCH, Member};
-use crate::config::ConfigId;
+use crate::configuration::ConfigId;
 use crate::fleet::{Cohort, CohortReport, Fleet, FleetChange, FleetState};
-use crate::plan::RolloutPlan;
+use crate::rollout::plan::RolloutPlan;
 use crate::rollout::{Common, Judge, RolloutChange, Tally};
 use crate::settings::Sharing;
 

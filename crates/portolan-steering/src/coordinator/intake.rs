@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::config::ConfigId;
+use crate::configuration::ConfigId;
 use crate::fleet::{Cohort, FleetState};
 
 /// The longest pause between the configurations of one change.

@@ -12,7 +12,7 @@ use super::cohorts::{Cohorts, Joining};
 use super::intake::spread;
 use super::member::{BATCH, Member};
 use super::withheld;
-use crate::config::ConfigId;
+use crate::configuration::ConfigId;
 use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
 use crate::fleet::{
     CohortProgress, Fleet, FleetChange, FleetState, ReplicaReport, View, VoteSubject,

@@ -3,6 +3,7 @@
 mod passes;
 mod saving;
 mod state;
+pub(crate) mod stores;
 mod sync;
 
 pub(crate) use self::passes::{IDLE_TICK, PAUSE, TICK};

@@ -8,9 +8,9 @@ use portolan_core::{Published, Snapshot};
 use tokio::time::sleep;
 
 use super::state::Driver;
+use crate::driver::stores::RETRY;
 use crate::group::Group;
 use crate::store::{Removal, Save};
-use crate::stores::RETRY;
 
 impl Driver {
     pub(crate) fn set_model(&self, snapshot: Snapshot) -> Published {

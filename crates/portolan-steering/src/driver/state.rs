@@ -8,11 +8,11 @@ use portolan_core::internal::lock;
 use portolan_core::{Published, Snapshot};
 use tokio::sync::Notify;
 
+use crate::driver::stores::Stores;
 use crate::group::Group;
-use crate::key;
+use crate::registry::key;
 use crate::settings::Settings;
 use crate::store::{Receipt, Upload};
-use crate::stores::Stores;
 
 /// Sets or clears the group's snapshot in the cache. With `true`, the next publication wakes all streams.
 type Outlet = Box<dyn Fn(Option<Snapshot>, bool) -> Published + Send + Sync>;

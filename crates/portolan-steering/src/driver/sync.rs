@@ -8,14 +8,13 @@ use portolan_core::internal::lock;
 use tokio::time::sleep;
 
 use super::state::Driver;
-use crate::config::Config;
+use crate::configuration::Config;
 use crate::decisions::{DecisionChange, Decisions};
-use crate::event::Event;
-use crate::key;
+use crate::driver::stores::RETRY;
+use crate::registry::key;
 use crate::replication::{Proposal, StoredKey, replicate};
-use crate::store::{Found, Record, Upload};
-use crate::store_error::StoreError;
-use crate::stores::RETRY;
+use crate::status::event::Event;
+use crate::store::{Found, Record, StoreError, Upload};
 
 /// One exchange of the record of a group.
 struct GroupKey<'a> {

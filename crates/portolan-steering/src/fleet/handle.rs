@@ -8,18 +8,18 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::{Notify, watch};
 
+use super::order::Order;
 use super::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 use super::resolver::{Labels, Past, Resolver};
 use super::state::{Cohort, FleetChange, FleetState};
 use super::withheld::Withheld;
-use crate::boot::Boot;
-use crate::config::ConfigId;
-use crate::order::Order;
+use crate::clock::Boot;
+use crate::configuration::ConfigId;
+use crate::driver::stores::Stores;
 use crate::replication::Ledger;
 use crate::rollout::{EXPIRY, Rollout};
 use crate::settings::Settings;
-use crate::store_error::StoreError;
-use crate::stores::Stores;
+use crate::store::StoreError;
 
 #[derive(Debug)]
 pub(crate) struct Fleet {

@@ -3,6 +3,7 @@
 
 mod handle;
 mod ids;
+pub(crate) mod order;
 mod reports;
 mod resolver;
 mod state;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::{ConfigId, digest};
+use crate::configuration::{ConfigId, digest};
 use crate::quarantine::Finding;
 use crate::rollout::{Outlook, Report};
 

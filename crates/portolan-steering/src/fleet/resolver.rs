@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, SystemTime};
 
+use super::order::Order;
 use crate::archive::Period;
 use crate::clock::is_step;
-use crate::config::ConfigId;
-use crate::order::Order;
+use crate::configuration::ConfigId;
 
 /// The labels that a replica remembers in addition to those with which configurations appeared.
 const MAX_LABELS: usize = 4096;

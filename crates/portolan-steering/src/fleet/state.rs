@@ -17,10 +17,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use super::ids::Ids;
-use crate::config::{ConfigId, digest};
-use crate::event::{Event, EventKind, StoredEvent};
-use crate::order::Order;
+use super::order::Order;
+use crate::configuration::{ConfigId, digest};
 use crate::rollout::Rollout;
+use crate::status::event::{Event, EventKind, StoredEvent};
 
 /// With these limits, the ids use at most 640 kB of the record's 1 MiB. Further configurations wait for the end of a rollout.
 const MAX_CONFIGS: usize = 32_000;

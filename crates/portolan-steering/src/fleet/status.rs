@@ -3,10 +3,10 @@ use std::time::SystemTime;
 use portolan_core::internal::lock;
 
 use super::handle::Fleet;
+use super::order::Revision;
 use super::state::Cohort;
-use crate::config::ConfigId;
-use crate::event::{Event, StoredEvent};
-use crate::order::Revision;
+use crate::configuration::ConfigId;
+use crate::status::event::{Event, StoredEvent};
 
 /// The decisions that span groups, as this replica knows them.
 #[derive(Clone, Debug)]

@@ -13,10 +13,10 @@ use tokio::time::sleep;
 use super::handle::{Fleet, Known};
 use super::reports::ReplicaReport;
 use super::state::{FleetChange, FleetState};
-use crate::event::Event;
+use crate::driver::stores::RETRY;
 use crate::replication::{BACKLOG, Link, Proposal, Replicated, StoredKey, replicate};
-use crate::store_error::StoreError;
-use crate::stores::RETRY;
+use crate::status::event::Event;
+use crate::store::StoreError;
 
 const PREFIX: &str = "fleet/";
 const STATE: &str = "fleet/decisions";

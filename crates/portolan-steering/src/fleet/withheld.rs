@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use portolan_core::{Resource, Snapshot, TypeUrl, Version};
 
 use super::state::FleetState;
-use crate::config::{Config, ConfigId};
+use crate::configuration::{Config, ConfigId};
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Withheld {

@@ -56,41 +56,19 @@
 //! | the group in the fleet | `membership`, `following`, `summary` |
 //! | slow disks, groups without nodes, warnings | `staging`, `retention`, `notices` |
 
-mod acks;
-mod answer;
-mod arrivals;
-mod canaries;
-mod claims;
-mod connections;
-mod corrections;
-mod exchange;
-mod following;
-mod holds;
-mod left_out;
-mod membership;
-mod models;
+mod events;
+mod fleet;
 mod node_group;
-mod notices;
 mod offers;
-mod placement;
-mod probing;
 mod quarantine;
-mod recognition;
+mod reports;
 mod retention;
-mod searches;
-mod second_try;
+mod rollout;
 mod staging;
 mod state;
-mod status;
 mod stream;
-mod streams;
-mod subscriptions;
-mod summary;
-mod variants;
-mod votes;
-mod waking;
 
+pub(crate) use self::fleet::summary::GroupSummary;
 pub(crate) use self::node_group::Group;
-pub use self::placement::{PlacedNode, Placement, PlannedStep, Reception};
+pub use self::reports::placement::{PlacedNode, Placement, PlannedStep, Reception};
 pub(crate) use self::stream::Stream;
-pub(crate) use self::summary::GroupSummary;

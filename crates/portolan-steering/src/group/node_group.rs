@@ -6,23 +6,21 @@ use std::time::Duration;
 
 use portolan_core::{Generation, Resource};
 
-use super::arrivals::{self, Arrivals};
-use super::canaries::{self, GroupRollout};
-use super::following::{self, Follower};
-use super::membership::Membership;
-use super::notices::{Notice, Notices};
-use super::quarantine::{self, GroupQuarantine};
+use super::fleet::following::{self, Follower};
+use super::fleet::membership::Membership;
+use super::fleet::summary::GroupSummary;
+use super::offers::arrivals::{self, Arrivals};
+use super::offers::waking::Waking;
+use super::quarantine::{self, GroupQuarantine, second_try, votes};
+use super::reports::notices::{Notice, Notices};
 use super::retention::Retention;
-use super::second_try;
+use super::rollout::{self, GroupRollout};
 use super::staging::Staging;
 use super::state::GroupState;
-use super::summary::GroupSummary;
-use super::votes;
-use super::waking::Waking;
 use crate::archive::Archive;
-use crate::config::Config;
+use crate::configuration::Config;
 use crate::fleet::{Cohort, Fleet, Past, View};
-use crate::plan::Canary;
+use crate::rollout::plan::Canary;
 use crate::rollout::{Common, Rollout, Tally};
 use crate::settings::Settings;
 
@@ -195,7 +193,7 @@ impl Group {
 
     /// Adds the nodes of a group that started during a shared rollout. They have the change, so they can succeed lost canaries.
     pub(crate) fn observe_successors(&self, step: usize, tally: &mut Tally) {
-        canaries::add_successors(&self.state, step, tally);
+        rollout::add_successors(&self.state, step, tally);
     }
 
     /// The [names](Common::name) of the resources that the rollout changes.

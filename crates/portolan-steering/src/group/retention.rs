@@ -7,7 +7,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::state::GroupState;
-use crate::config::ConfigId;
+use crate::configuration::ConfigId;
 
 /// A group keeps its history for this time after its last node.
 const RETENTION: Duration = Duration::from_secs(24 * 3600);
@@ -15,7 +15,7 @@ const RETENTION: Duration = Duration::from_secs(24 * 3600);
 const STORED_PRECISION: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
-pub(super) struct Retention {
+pub(crate) struct Retention {
     /// The last time at which the group had a stream. The epoch if it never had one.
     last_used: SystemTime,
     parked: Option<Parked>,
@@ -28,7 +28,7 @@ struct Parked {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ParkedBecause {
+pub(crate) enum ParkedBecause {
     /// The publisher has cleared the group, and translates it again for its next node.
     Unused,
     /// The model no longer has the group.
@@ -36,7 +36,7 @@ pub(super) enum ParkedBecause {
 }
 
 impl Retention {
-    pub(super) fn new(state: &GroupState) -> Self {
+    pub(crate) fn new(state: &GroupState) -> Self {
         Self {
             last_used: state.archive.last_use(state.settings.clock.time()),
             parked: None,
@@ -44,7 +44,7 @@ impl Retention {
     }
 
     /// The group has a stream, or its last one has just ended. Returns whether the disk needs the new time.
-    pub(super) fn note_use(&mut self, state: &mut GroupState) -> bool {
+    pub(crate) fn note_use(&mut self, state: &mut GroupState) -> bool {
         let now = state.settings.clock.time();
         self.last_used = now;
         // A write of a restored group could replace the newer one of another process. The first model is written with the time.
@@ -61,7 +61,7 @@ impl Retention {
     }
 
     /// Puts the exact time of the last use into the archive, which is about to be written anyway.
-    pub(super) fn store_last_use(&mut self, state: &mut GroupState) {
+    pub(crate) fn store_last_use(&mut self, state: &mut GroupState) {
         if !state.streams.is_empty() {
             self.last_used = state.settings.clock.time();
         }
@@ -69,20 +69,20 @@ impl Retention {
     }
 
     /// Whether the group has had a stream within the retention of its history, in this process or an earlier one.
-    pub(super) fn was_used_recently(&self, state: &GroupState) -> bool {
+    pub(crate) fn was_used_recently(&self, state: &GroupState) -> bool {
         let unused_for = state.settings.clock.time().duration_since(self.last_used);
         !state.streams.is_empty() || unused_for.unwrap_or_default() < RETENTION
     }
 
     /// Even a single configuration is the base of the next rollout, and the target of its rollback.
-    pub(super) fn keeps_history(&self, state: &GroupState) -> bool {
+    pub(crate) fn keeps_history(&self, state: &GroupState) -> bool {
         state.settings.keeps_histories
             && state.archive.model().is_some()
             && self.was_used_recently(state)
     }
 
     /// Parks the group if it has anything worth keeping, and returns whether it has.
-    pub(super) fn try_park(&mut self, state: &GroupState, reason: ParkedBecause) -> bool {
+    pub(crate) fn try_park(&mut self, state: &GroupState, reason: ParkedBecause) -> bool {
         if !has_only_copy(state) && !self.keeps_history(state) {
             return false;
         }
@@ -94,21 +94,21 @@ impl Retention {
         true
     }
 
-    pub(super) fn unpark(&mut self) {
+    pub(crate) fn unpark(&mut self) {
         self.parked = None;
     }
 
-    pub(super) fn is_parked(&self) -> bool {
+    pub(crate) fn is_parked(&self) -> bool {
         self.parked.is_some()
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.parked
             .is_some_and(|parked| parked.reason == ParkedBecause::Ended)
     }
 
     /// Whether a group without nodes is still worth keeping.
-    pub(super) fn stays_parked(&self, state: &GroupState) -> bool {
+    pub(crate) fn stays_parked(&self, state: &GroupState) -> bool {
         let now = state.settings.clock.elapsed();
         let is_newly_parked = self
             .parked
@@ -118,7 +118,7 @@ impl Retention {
 }
 
 /// Whether a rollback or a shared rollout needs a configuration that no store has.
-pub(super) fn has_only_copy(state: &GroupState) -> bool {
+pub(crate) fn has_only_copy(state: &GroupState) -> bool {
     let view = state.fleet.view();
     let is_in_running_cohort = state
         .rollout_target()

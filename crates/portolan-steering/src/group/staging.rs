@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::config::Config;
+use crate::configuration::Config;
 
 /// Further models replace the newest one.
 const MAX_STAGED: usize = 64;
@@ -12,7 +12,7 @@ const CONFIG_WAITS: u32 = 20;
 
 /// The writes of a group that the disk has not finished. They are numbered, and each one includes all earlier ones.
 #[derive(Debug)]
-pub(super) struct Staging {
+pub(crate) struct Staging {
     /// The time after which a write counts as slow.
     wait: Duration,
     /// The models that nodes do not have yet, oldest first, each with its first write.
@@ -26,13 +26,13 @@ pub(super) struct Staging {
 
 /// The effect of a slow write.
 #[derive(Debug)]
-pub(super) enum Hurry {
+pub(crate) enum Hurry {
     Endpoints(Config),
     Everything(Config),
 }
 
 impl Staging {
-    pub(super) fn new(wait: Duration) -> Self {
+    pub(crate) fn new(wait: Duration) -> Self {
         Self {
             wait,
             models: VecDeque::new(),
@@ -42,51 +42,51 @@ impl Staging {
         }
     }
 
-    pub(super) fn wait(&self) -> Duration {
+    pub(crate) fn wait(&self) -> Duration {
         self.wait
     }
 
-    pub(super) fn newest(&self) -> Option<&Config> {
+    pub(crate) fn newest(&self) -> Option<&Config> {
         Some(&self.models.back()?.1)
     }
 
-    pub(super) fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         self.waits_since.is_some()
     }
 
     /// The time of the last progress, if a write has become slow.
-    pub(super) fn slow_since(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn slow_since(&self, now: Duration) -> Option<Duration> {
         self.waits_since
             .filter(|since| now.saturating_sub(*since) >= self.wait)
     }
 
     /// Adds a model, which the next write includes.
-    pub(super) fn add(&mut self, model: Config) {
+    pub(crate) fn add(&mut self, model: Config) {
         self.models.truncate(MAX_STAGED - 1);
         self.models.push_back((self.last + 1, model));
         self.has_gone_ahead = false;
     }
 
-    pub(super) fn discard(&mut self) {
+    pub(crate) fn discard(&mut self) {
         self.models.clear();
     }
 
     /// Returns the number of a new write.
-    pub(super) fn begin(&mut self, now: Duration) -> u64 {
+    pub(crate) fn begin(&mut self, now: Duration) -> u64 {
         self.waits_since.get_or_insert(now);
         self.last += 1;
         self.last
     }
 
     /// A write has ended. Returns the newest model that it included.
-    pub(super) fn ended(&mut self, number: u64, now: Duration) -> Option<Config> {
+    pub(crate) fn ended(&mut self, number: u64, now: Duration) -> Option<Config> {
         self.waits_since = (number < self.last).then_some(now);
         let count = self.models.partition_point(|(first, _)| *first <= number);
         Some(self.models.drain(..count).next_back()?.1)
     }
 
     /// The time at which [`hurry`](Self::hurry) has a result.
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(crate) fn deadline(&self) -> Option<Duration> {
         if self.models.is_empty() {
             return None;
         }
@@ -99,7 +99,7 @@ impl Staging {
     }
 
     /// `current` is the model that the nodes have from the model source.
-    pub(super) fn hurry(&mut self, current: Option<&Config>, now: Duration) -> Option<Hurry> {
+    pub(crate) fn hurry(&mut self, current: Option<&Config>, now: Duration) -> Option<Hurry> {
         if now < self.deadline()? {
             return None;
         }

@@ -10,7 +10,7 @@ use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};
 use portolan_references::Moves;
 use portolan_references::pieces::{Piece, Pieces};
 
-use crate::config::set_of;
+use crate::configuration::set_of;
 
 /// A change of which a probe or a quarantine withholds a piece.
 pub(crate) struct Withholding<'a> {

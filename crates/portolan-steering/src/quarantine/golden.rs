@@ -10,7 +10,7 @@ use portolan_references::EnvoyReferences;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::{StoredPiece, Units, withhold};
-use crate::config::{ConfigId, STEERED, digest, set_of};
+use crate::configuration::{ConfigId, STEERED, digest, set_of};
 
 const MANAGER: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
 const DOMAINS: [&str; 6] = ["*", "*.x", "a.*", "a.x", "B.x", "c.x"];

@@ -24,7 +24,7 @@ use portolan_core::{References, Snapshot, TypeUrl};
 use super::search::{Search, SearchState};
 use super::stored_piece::StoredPiece;
 use super::units::withhold;
-use crate::config::{STEERED, set_of};
+use crate::configuration::{STEERED, set_of};
 
 /// After this time, a client that does not answer its probes loses its place.
 const MAX_SEARCH: Duration = Duration::from_secs(180);

@@ -8,7 +8,7 @@ use portolan_core::{NoReferences, Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_references::pieces::{Piece, PieceChange, Pieces};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{digest, set_of};
+use crate::configuration::{digest, set_of};
 
 /// `VirtualHost.domains` and `Listener.address`.
 const CLAIMS: u32 = 2;

@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use super::stored_piece::StoredPiece;
-use crate::config::ConfigId;
-use crate::event::EventKind;
+use crate::configuration::ConfigId;
+use crate::status::event::EventKind;
 
 pub(crate) const MAX_SUSPECTS: usize = 64;
 /// The voters of a suspect in addition to the quorum, and the client versions that ACKed it.

@@ -9,7 +9,7 @@ use prost::Message;
 use super::search::{Search, SearchState};
 use super::stored_piece::StoredPiece;
 use super::units::withhold;
-use crate::config::set_of;
+use crate::configuration::set_of;
 
 /// Virtual hosts with their domains and clusters.
 fn routes(hosts: &[(&str, &str, &str)]) -> Snapshot {
@@ -231,7 +231,7 @@ fn each_request_meets_the_virtual_host_of_the_old_or_the_new_configuration() {
     let mut divided = 0;
     for seed in 0..500 {
         let random = |purpose: &str, at: usize| {
-            crate::config::digest([format!("{seed} {purpose} {at}")]) as usize
+            crate::configuration::digest([format!("{seed} {purpose} {at}")]) as usize
         };
         let config = |is_new: bool| {
             let choose = |purpose: &str, at, count| match is_new && random(purpose, at) % 3 == 0 {

@@ -5,7 +5,7 @@ use portolan_references::pieces::{Piece, Pieces};
 
 use super::backends::Withholding;
 use super::stored_piece::StoredPiece;
-use crate::config::{digest, set_of};
+use crate::configuration::{digest, set_of};
 
 /// The change from a fallback to a target.
 pub(crate) struct Units<'a> {

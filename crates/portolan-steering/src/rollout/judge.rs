@@ -2,11 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use super::check::CheckCall;
+use super::plan::{RolloutPlan, Step};
 use super::state::{MAX_INHERITED, Report, Roll, Rollout, RolloutChange};
 use super::turnover::{Attendance, Seats, Turnover};
 use crate::clock::Clock;
-use crate::config::ConfigId;
-use crate::plan::{RolloutPlan, Step};
+use crate::configuration::ConfigId;
 use crate::settings::Settings;
 
 /// The time that the other replicas have for their first report.

@@ -2,6 +2,7 @@
 
 mod check;
 mod judge;
+pub(crate) mod plan;
 mod state;
 mod tally;
 mod turnover;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::plan::{RolloutPlan, Step};
 use super::turnover::Turnover;
-use crate::config::{ConfigId, Target, digest};
-use crate::plan::{RolloutPlan, Step};
+use crate::configuration::{ConfigId, Target, digest};
 
 /// Each restart of a replica adds a report.
 const MAX_REPORTS: usize = 128;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use portolan_core::{Resource, ResourceSet, ValueId};
 
 use super::judge::Observed;
+use super::plan::Canary;
 use super::state::Roll;
 use super::turnover::{Attendance, Presence};
-use crate::config::ConfigId;
-use crate::plan::Canary;
+use crate::configuration::ConfigId;
 
 /// A voter has the greatest outcome of its streams.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

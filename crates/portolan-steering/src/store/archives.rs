@@ -12,8 +12,8 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::Notify;
 
+use super::interface::StoreError;
 use crate::archive::{Archive, Secrets};
-use crate::store_error::StoreError;
 
 pub(crate) trait ArchiveStore: Debug + Send + Sync {
     /// Reads the archives of all groups.

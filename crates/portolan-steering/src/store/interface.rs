@@ -1,9 +1,8 @@
 //! The interface to the store that holds the decisions.
 
+use std::error::Error;
 use std::fmt::Debug;
 use std::pin::Pin;
-
-use crate::store_error::StoreError;
 
 /// A key-value store for rollbacks, rollouts and quarantines. Replicas that share a store obey the same decisions.
 ///
@@ -33,3 +32,15 @@ pub trait DecisionStore: Debug + Send + Sync + 'static {
 
 /// The result of an operation of a [`DecisionStore`].
 pub type StoreFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;
+
+/// A store is unreachable, full or damaged. The fault is in the environment.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct StoreError(Box<dyn Error + Send + Sync>);
+
+impl StoreError {
+    /// Creates an error from a text or an error value.
+    pub fn new(reason: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self(reason.into())
+    }
+}

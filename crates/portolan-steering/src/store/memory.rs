@@ -4,8 +4,7 @@ use std::future::ready;
 
 use tokio::sync::watch;
 
-use super::interface::{DecisionStore, StoreFuture};
-use crate::store_error::StoreError;
+use super::interface::{DecisionStore, StoreError, StoreFuture};
 
 /// Holds decisions until the process ends. Clones share the content.
 #[derive(Clone, Default)]

@@ -10,6 +10,6 @@ mod records;
 pub(crate) use self::archives::{ArchiveStore, Receipt, Removal, Save};
 #[cfg(feature = "disk")]
 pub use self::disk::DiskStore;
-pub use self::interface::{DecisionStore, StoreFuture};
+pub use self::interface::{DecisionStore, StoreError, StoreFuture};
 pub use self::memory::MemoryStore;
 pub(crate) use self::records::{Claim, Found, Record, Records, Upload};

@@ -3,7 +3,7 @@
 //! `decisions/GROUP` has the record of a group as JSON. `content/HASH/NONCE/N` are the parts of the configurations that the
 //! record refers to, because a new replica cannot get them from its model source. The parts are written before the record.
 //!
-//! A record has the [fingerprint](crate::key) of its group key. Another key with the same name uses `decisions/GROUP#FINGERPRINT`.
+//! A record has the [fingerprint](crate::registry::key) of its group key. Another key with the same name uses `decisions/GROUP#FINGERPRINT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -16,13 +16,12 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::interface::{DecisionStore, StoreFuture};
+use super::interface::{DecisionStore, StoreError, StoreFuture};
 use crate::archive::{Archive, Encoder, Secrets, decode};
-use crate::config::{Config, ConfigId, digest};
-use crate::config_types::ConfigTypes;
+use crate::configuration::types::ConfigTypes;
+use crate::configuration::{Config, ConfigId, digest};
 use crate::decisions::Decisions;
-use crate::key::{with_suffix, without_suffix};
-use crate::store_error::StoreError;
+use crate::registry::key::{with_suffix, without_suffix};
 
 const FORMAT: u32 = 1;
 const PREFIX: &str = "decisions/";

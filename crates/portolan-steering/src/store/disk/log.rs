@@ -6,8 +6,8 @@ use rusqlite::{Connection, OptionalExtension};
 use crate::archive::{
     Archive, ContentReader, Encoder, KnownContents, Secrets, contents_of, decode_with,
 };
-use crate::config::digest;
-use crate::store_error::StoreError;
+use crate::configuration::digest;
+use crate::store::StoreError;
 
 /// A log is rewritten when it has this many entries, or has grown by its first entry plus [`SLACK`] bytes. An entry counts with
 /// the resources that it refers to, because it keeps them in the file.
@@ -266,7 +266,7 @@ mod tests {
     use super::super::contents::{self, Contents};
     use super::super::schema;
     use super::*;
-    use crate::config::Config;
+    use crate::configuration::Config;
 
     #[test]
     fn a_retry_only_encodes_the_changes_since_the_failed_write() {

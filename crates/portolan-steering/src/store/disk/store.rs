@@ -17,8 +17,7 @@ use super::schema::{self, FORMAT};
 use super::waited::Waited;
 use super::writer::Writer;
 use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
-use crate::store::interface::{DecisionStore, StoreFuture};
-use crate::store_error::StoreError;
+use crate::store::{DecisionStore, StoreError, StoreFuture};
 
 /// The time between two checks for decisions of other processes.
 const POLL: Duration = Duration::from_millis(100);

@@ -1,0 +1,137 @@
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use portolan_core::internal::ReportedVersions;
+use portolan_core::{
+    Delivery, DeliveryOutcome, Publication, ResourceSet, Settlement, Snapshot, Standing,
+    SubscriptionChange, TurnEnd, TypeUrl, View,
+};
+
+use crate::group::Stream;
+use crate::registry::Lease;
+
+/// A view of the cache with the snapshot that the group chooses for the stream.
+#[derive(Debug)]
+pub(crate) struct SteeredView {
+    driver: Lease,
+    id: u64,
+    inner: RefCell<Box<dyn View>>,
+    /// A publisher waits for its model, so the cache only gets a settlement when the stream has the model.
+    settlement: Cell<Option<Settlement>>,
+}
+
+impl SteeredView {
+    pub(crate) fn new(driver: Lease, stream: Stream, inner: Box<dyn View>) -> Self {
+        let (id, needs_pass) = driver.group().open(stream);
+        if needs_pass {
+            driver.wake();
+        }
+        Self {
+            driver,
+            id,
+            inner: RefCell::new(inner),
+            settlement: Cell::new(None),
+        }
+    }
+
+    fn forward_settlement(&self) {
+        if let Some(settlement) = self
+            .settlement
+            .get()
+            .filter(|_| self.driver.group().has_model(self.id))
+        {
+            self.settlement.set(None);
+            self.inner.borrow_mut().settled(settlement);
+        }
+    }
+}
+
+impl View for SteeredView {
+    fn load(&self) -> Option<Publication> {
+        // The driver writes to the cache under this lock, so the generation belongs to the snapshot.
+        let mut group = self.driver.group();
+        let publication = self.inner.borrow().load()?;
+        let snapshot = group.load(self.id);
+        let is_cached = |own: &Snapshot| own.id() == publication.snapshot().id();
+        group.note_loaded(self.id, snapshot.as_ref().is_some_and(is_cached));
+        if group.needs_catch_up() {
+            self.driver.wake();
+        }
+        Some(publication.variant(snapshot?))
+    }
+
+    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+        self.inner.get_mut().wake_selectively()
+    }
+
+    fn take_skipped(&self) -> Option<Publication> {
+        self.inner.borrow().take_skipped()
+    }
+
+    fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
+        let mut sets = self.driver.group().archive.sets(type_url);
+        sets.extend(self.inner.borrow().history(type_url));
+        sets
+    }
+
+    fn group(&self) -> Option<Arc<str>> {
+        self.inner.borrow().group()
+    }
+
+    fn requested(&mut self, type_url: &str, has_versions: bool) {
+        let versions = if has_versions {
+            None
+        } else {
+            Some(ReportedVersions::OfSet(""))
+        };
+        self.driver.group().requested(self.id, type_url, versions);
+    }
+
+    fn requested_with(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        let mut group = self.driver.group();
+        group.requested(self.id, type_url, Some(versions));
+    }
+
+    fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
+        self.driver.group().subscription_changed(self.id, change);
+        self.inner.get_mut().subscription_changed(change);
+    }
+
+    fn delivered(&mut self, delivery: &Delivery<'_>) {
+        if let DeliveryOutcome::Nacked(error) = delivery.outcome {
+            self.driver
+                .group()
+                .nacked(self.id, delivery.type_url, error);
+        }
+        self.inner.get_mut().delivered(delivery);
+    }
+
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        if self.driver.group().turn_ended(self.id, turn) {
+            self.driver.wake();
+        }
+        let mut own = *turn;
+        own.lacks_model = turn.record.is_some() && !self.driver.group().has_model(self.id);
+        self.inner.borrow().turn_ended(&own);
+        let is_rejecting = turn.nacked.map(|nacked| !nacked.is_empty());
+        if self.settlement.get().map(Settlement::is_rejecting) == is_rejecting {
+            self.forward_settlement();
+        }
+    }
+
+    fn settled(&mut self, settlement: Settlement) {
+        self.settlement.set(Some(settlement));
+        self.forward_settlement();
+    }
+}
+
+impl Drop for SteeredView {
+    fn drop(&mut self) {
+        // Dropping a waker can run the destructor of its task, so the lock is released first.
+        let (waker, needs_pass) = self.driver.group().close(self.id);
+        drop(waker);
+        if needs_pass {
+            self.driver.wake();
+        }
+    }
+}

@@ -1,0 +1,74 @@
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use crate::configuration::{ConfigId, Target};
+use crate::fleet::order::Order;
+use crate::quarantine::{Finding, QuarantineChange, Suspect};
+use crate::rollout::RolloutChange;
+
+/// A replica applies a change to the newest decisions in the store, which may differ from those that it has seen.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum DecisionChange {
+    /// The model of a replica changed.
+    Model(Target),
+    Rollback {
+        from: ConfigId,
+        to: ConfigId,
+        until: Until,
+        #[serde(default)]
+        warning: Option<String>,
+    },
+    Release(Target),
+    /// Has no effect unless this configuration is being rolled out.
+    Rollout(ConfigId, RolloutChange),
+    Quarantine(QuarantineChange),
+    /// The model of a replica no longer has the invalid piece.
+    Retire(Finding),
+    /// The model of a replica still has the piece of a retired suspect.
+    Restore(Box<Suspect>),
+    /// The first model of the group is in a cohort, so the nodes may have a configuration that this replica never had.
+    Enter(ConfigId),
+    /// The model has arrived while the group had no nodes, and now needs its rollout.
+    CatchUp {
+        to: ConfigId,
+        base: ConfigId,
+    },
+    /// This failed cohort was released.
+    Retry(ConfigId, Target),
+    /// Repeats the rollout that began at this time, because the cause of its NACKs is quarantined or in other groups.
+    Repeat {
+        began: Option<SystemTime>,
+        replica: u64,
+    },
+    FleetRollback {
+        order: Order,
+        from: ConfigId,
+        to: ConfigId,
+    },
+    /// The orders up to this id were released.
+    FleetRelease(u64, Target),
+    /// A command with its author and reason.
+    Requested(String, Box<Self>),
+}
+
+impl DecisionChange {
+    /// The change without its author.
+    pub(crate) fn bare(&self) -> &Self {
+        match self {
+            Self::Requested(_, change) => change,
+            _ => self,
+        }
+    }
+}
+
+/// The end of a rollback.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Until {
+    /// The rollback ends when the model has another [configuration](crate), or when it is released.
+    ModelChanges,
+    /// Only [`Steering::release`](crate::Steering::release) ends the rollback.
+    Released,
+}

@@ -1,0 +1,195 @@
+//! The rules of [replication](crate::replication) that only apply to a group: it may have no record, and its ledger is on the disk.
+
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::time::{Duration, SystemTime};
+
+use serde::{Deserialize, Serialize};
+
+use crate::configuration::ConfigId;
+use crate::decisions::{DecisionChange, Decisions};
+use crate::quarantine::QuarantineChange;
+use crate::replication::{BACKLOG, Ledger, Link, Proposal, Replicated};
+use crate::rollout::RolloutChange;
+use crate::status::event::Event;
+
+/// A record expires a day after its last write. Older knowledge therefore cannot distinguish a loss from a rollback that other replicas
+/// released long ago.
+const MAX_AGE: Duration = Duration::from_secs(23 * 3600);
+
+/// The decisions of a group on one replica.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct GroupLedger {
+    #[serde(flatten)]
+    ledger: Ledger<Decisions>,
+    /// The time of the last known write of the record.
+    #[serde(default)]
+    written: Option<SystemTime>,
+    /// Whether the group has no record, so that its decisions follow from the fleet and from this replica alone.
+    #[serde(default)]
+    is_local: bool,
+    /// The number of pending changes from an earlier process.
+    #[serde(skip)]
+    inherited: usize,
+}
+
+impl GroupLedger {
+    pub(crate) fn decisions(&self) -> &Decisions {
+        self.state()
+    }
+
+    pub(crate) fn written(&self) -> Option<SystemTime> {
+        self.written
+    }
+
+    pub(crate) fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    pub(crate) fn set_link(&mut self, link: Link) {
+        self.ledger.set_link(link);
+    }
+
+    pub(crate) fn push(&mut self, change: DecisionChange, at: SystemTime) {
+        // Clients cause these changes, and repeat them after their next NACK.
+        let is_vote = matches!(
+            change,
+            DecisionChange::Quarantine(QuarantineChange::Vote(_) | QuarantineChange::Acked(..))
+        );
+        if !is_vote || self.pending().len() <= BACKLOG {
+            self.ledger.push(change, at);
+        }
+    }
+
+    /// The store has these decisions, or no record. Returns whether it has lost newer ones, which the next proposal then restores.
+    pub(crate) fn read(
+        &mut self,
+        stored: Option<&Decisions>,
+        written: SystemTime,
+        now: SystemTime,
+    ) -> bool {
+        let is_recent = |at: SystemTime| now.duration_since(at).unwrap_or_default() < MAX_AGE;
+        let (known, none) = (self.stored(), Decisions::default());
+        // A record replaces local decisions, because all replicas must obey the same ones. A record that knows less does not.
+        let stays_local = self.is_local && stored.is_none_or(|stored| known.outrank(stored));
+        let stored = stored.unwrap_or(&none);
+        // An emptied or restored store must not end a rollback, so the replica keeps its newer decisions.
+        let is_lost = !self.is_local
+            && known.outdates(stored)
+            && self
+                .written
+                .or_else(|| known.decided())
+                .is_some_and(is_recent);
+        let base = match is_lost || stays_local {
+            true => known.clone(),
+            false => stored.clone(),
+        };
+        self.is_local = stays_local;
+        if !is_lost {
+            self.written = Some(written);
+        }
+        // A command of an earlier process may be stored already, or other replicas may have decided otherwise since.
+        let (inherited, decided) = (std::mem::take(&mut self.inherited), base.decided());
+        self.ledger.rebase(base, |pending| {
+            let own = pending.split_off(inherited.min(pending.len()));
+            pending.retain(|(change, at)| {
+                matches!(change, DecisionChange::Model(_))
+                    || (decided < Some(*at) && is_recent(*at))
+            });
+            pending.extend(own);
+        });
+        is_lost
+    }
+
+    /// The store has taken a proposal, or else the proposal is final without a record.
+    pub(crate) fn accepted(
+        &mut self,
+        proposal: Proposal<Decisions>,
+        is_local: bool,
+        written: SystemTime,
+    ) {
+        (self.is_local, self.written) = (is_local, Some(written));
+        self.ledger.accept(proposal);
+    }
+
+    /// Shortens a backlog. Must not be called while a proposal is being stored.
+    pub(crate) fn compact(&mut self, now: SystemTime) {
+        if self.pending().len() <= BACKLOG {
+            return;
+        }
+        self.inherited = 0;
+        if self.is_alone() {
+            // The store then seems to have lost the result, and gets it as a whole. A model can change it without an event.
+            let is_model =
+                |(change, _): &(DecisionChange, _)| matches!(change, DecisionChange::Model(_));
+            self.written = Some(now);
+            self.ledger.rebase(self.state().clone(), |pending| {
+                *pending = Vec::from_iter(std::mem::take(pending).into_iter().rfind(is_model));
+            });
+        }
+        self.ledger.forget(|pending| {
+            pending.dedup_by(|later, earlier| match (&later.0, &mut earlier.0) {
+                (DecisionChange::Model(later), DecisionChange::Model(earlier)) => {
+                    earlier.id = later.id;
+                    true
+                }
+                _ => false,
+            });
+        });
+    }
+
+    /// Drops the reports and votes of an earlier process. Its models, commands and verdicts remain.
+    pub(crate) fn restarted(&mut self) {
+        use DecisionChange::{Enter, FleetRollback, Model, Release, Rollback, Rollout};
+        use RolloutChange::{Answer, Complete, Conclude, Fail, FailShared, Nacked};
+        let remains = |(change, _): &(DecisionChange, _)| match change.bare() {
+            Model(_) | Enter(_) | FleetRollback { .. } | Rollback { .. } | Release(_) => true,
+            Rollout(_, change) => matches!(
+                change,
+                Complete | Answer(..) | Conclude | Fail(_) | FailShared(..) | Nacked { .. }
+            ),
+            _ => false,
+        };
+        self.ledger.forget(|pending| pending.retain(remains));
+        self.inherited = self.pending().len();
+    }
+
+    /// The configurations that the decisions need now, or may need after the pending changes.
+    pub(crate) fn configs(&self) -> BTreeSet<ConfigId> {
+        let (mut ids, suspects) = (self.state().configs(), &self.state().quarantine.0);
+        ids.extend(suspects.iter().filter_map(|it| it.proposed));
+        ids.extend(self.stored().configs());
+        let pending = self.pending().iter();
+        ids.extend(pending.filter_map(|(change, _)| match change.bare() {
+            DecisionChange::Model(target) => target.previous,
+            DecisionChange::Rollback { to, .. }
+            | DecisionChange::FleetRollback { to, .. }
+            | DecisionChange::Rollout(to, _) => Some(*to),
+            DecisionChange::Quarantine(QuarantineChange::Vote(vote)) => Some(vote.fallback),
+            _ => None,
+        }));
+        ids
+    }
+}
+
+impl Deref for GroupLedger {
+    type Target = Ledger<Decisions>;
+
+    fn deref(&self) -> &Ledger<Decisions> {
+        &self.ledger
+    }
+}
+
+impl Replicated for Decisions {
+    type Change = DecisionChange;
+
+    fn replay(&mut self, change: &DecisionChange, at: SystemTime) -> Vec<Event> {
+        self.apply(change, at)
+    }
+
+    /// A rollout only advances through a shared store, because another replica may have stopped it.
+    fn anticipates(change: &DecisionChange, link: Link) -> bool {
+        use RolloutChange::{Draft, Pass};
+        link == Link::Alone || !matches!(change, DecisionChange::Rollout(_, Pass(_) | Draft { .. }))
+    }
+}

@@ -1,0 +1,193 @@
+//! The events from the decision store, and the commands of operators.
+//!
+//! An operator rolls the group back. [`Group::command`] adds the decision to the ledger, and the nodes of this replica follow at
+//! once. The driver then reads the record of the group ([`Group::read`]), replays the decision on it, writes the result, and calls
+//! [`Group::accepted`]. On the other replicas, the rollback arrives with their next `read`.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::configuration::{Config, ConfigId};
+use crate::decisions::ledger::GroupLedger;
+use crate::decisions::{DecisionChange, Decisions};
+use crate::group::node_group::Group;
+use crate::group::quarantine::{corrections, votes};
+use crate::group::reports::notices::update_notice;
+use crate::group::state::GroupState;
+use crate::group::state::variants::Variants;
+use crate::quarantine::Quarantine;
+use crate::replication::{Link, Proposal};
+
+impl Group {
+    pub(crate) fn command(&mut self, change: DecisionChange) {
+        let state = &mut self.state;
+        // The release of a quarantine does not choose a configuration for the nodes.
+        state.is_commanded |= !matches!(change.bare(), DecisionChange::Quarantine(_));
+        let before = state.decisions().clone();
+        state.decide(change);
+        if *state.decisions() != before {
+            self.membership.note_effective_command();
+        }
+    }
+
+    /// An operator has given a command for the cohort of the group.
+    pub(crate) fn note_command(&mut self) {
+        self.state.is_commanded = true;
+    }
+
+    /// Whether a release would change anything.
+    pub(crate) fn is_releasable(&self) -> bool {
+        let state = &self.state;
+        let Some(target) = state.target() else {
+            return false;
+        };
+        // Any command ends the wait of running nodes for the publisher or the store.
+        let nodes_wait = !state.is_commanded && (self.is_restored() || !state.knows_decisions());
+        let mut released = state.decisions().clone();
+        let now = state.settings.clock.time();
+        let events = released.apply(&DecisionChange::Release(target), now);
+        nodes_wait || !events.is_empty() || released.denied != state.decisions().denied
+    }
+
+    pub(crate) fn end_searches(&mut self) {
+        for stream in self.state.streams.iter_mut() {
+            stream.probing = None;
+        }
+    }
+
+    /// Records which client versions ACK the suspects.
+    pub(crate) fn count_acks(&mut self) {
+        votes::count_acks(&mut self.state);
+    }
+
+    /// Whether the group should get a record if it has none.
+    pub(crate) fn wants_record(&self) -> bool {
+        self.membership.wants_record(&self.state)
+    }
+
+    /// Whether the group has decisions without a record, and should get one now.
+    pub(crate) fn awaits_record(&self) -> bool {
+        self.state.archive.ledger.is_local() && self.wants_record()
+    }
+
+    /// The number of changes for the store.
+    pub(crate) fn changes(&self) -> usize {
+        let pending = self.state.archive.ledger.pending();
+        // A model from the disk may be outdated, so it waits for the model source, or for another decision.
+        let waits = !self.state.is_live() && pending.iter().all(is_model);
+        if waits { 0 } else { pending.len() }
+    }
+
+    /// The store has no record, or these decisions, which refer to `copies`. Returns whether it has lost newer ones.
+    pub(crate) fn read(
+        &mut self,
+        revision: u64,
+        stored: Option<&Decisions>,
+        written: SystemTime,
+        copies: Vec<Config>,
+    ) -> bool {
+        let state = &mut self.state;
+        let now = state.settings.clock.time();
+        let still_needed = corrections::retired_too_early(state, stored);
+        state.revision = Some(revision);
+        if !copies.is_empty() {
+            state.archive.copies.extend(copies);
+            state.variants = Variants::default();
+        }
+        let was_local = state.archive.ledger.is_local();
+        let previous_base = state.decisions().base();
+        // One change of the ledger does both, so that the archive keeps the replacements.
+        let is_lost = change_ledger(state, |ledger| {
+            let is_lost = ledger.read(stored, written, now);
+            for suspect in still_needed {
+                if ledger.decisions().retired.contains(&suspect.finding) {
+                    ledger.push(DecisionChange::Restore(Box::new(suspect)), now);
+                }
+            }
+            is_lost
+        });
+        self.quarantine.note_corrected(state);
+
+        // Another replica has created the record, and has never seen the models of this one.
+        let has_got_record = was_local && stored.is_some() && !state.archive.ledger.is_local();
+        if has_got_record && let Some(model) = state.model_id() {
+            let decisions = state.decisions();
+            let is_in_record = decisions.model == Some(model) || decisions.base() == Some(model);
+            if !is_in_record {
+                let target = state.settings.target(model, previous_base);
+                state.decide(DecisionChange::Model(target));
+            }
+        }
+        is_lost
+    }
+
+    /// The store has taken a proposal. With `is_local`, the proposal is final without a record.
+    pub(crate) fn accepted(
+        &mut self,
+        proposal: Proposal<Decisions>,
+        is_local: bool,
+        written: SystemTime,
+    ) {
+        let state = &mut self.state;
+        let has_events = !proposal.events.is_empty();
+        state.is_unsaved |= has_events;
+        change_ledger(state, |ledger| ledger.accepted(proposal, is_local, written));
+        // The end of a rollout can replace the last configuration with a suspect.
+        if has_events && state.is_live() && state.decisions().rollout().is_none() {
+            self.quarantine.retire_corrected(state);
+        }
+    }
+
+    /// Returns the error if it is the first one since the last success.
+    pub(crate) fn set_store_error(&mut self, error: Option<String>) -> Option<String> {
+        let state = &mut self.state;
+        let link = Link::new(error.is_some(), state.settings.is_shared);
+        change_ledger(state, |ledger| ledger.set_link(link));
+        update_notice(&mut state.store_error, error, state.settings.clock.time())
+    }
+}
+
+/// Changes the ledger, and updates all that depends on it.
+fn change_ledger<T>(state: &mut GroupState, change: impl FnOnce(&mut GroupLedger) -> T) -> T {
+    let before = NeededAfterRestart::of(&state.archive.ledger);
+    let configs_before = state.decisions().configs();
+    let result = change(&mut state.archive.ledger);
+    state.archive.update_copies();
+    state.is_unsaved |= before != NeededAfterRestart::of(&state.archive.ledger);
+    if configs_before != state.decisions().configs() {
+        state.variants = Variants::default();
+    }
+    result
+}
+
+/// The facts of a ledger whose change is worth a write to the disk. The reports of a rollout are not, because they change all the time.
+#[derive(PartialEq)]
+struct NeededAfterRestart {
+    last_event: Option<SystemTime>,
+    model: Option<ConfigId>,
+    quarantine: Quarantine,
+    has_pending_models: bool,
+    is_local: bool,
+    /// The ledger only needs the rough age of the record, to notice that the store has lost it.
+    hour_of_last_write: Option<u64>,
+}
+
+impl NeededAfterRestart {
+    fn of(ledger: &GroupLedger) -> Self {
+        let decisions = ledger.decisions();
+        let last_write = ledger
+            .written()
+            .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Self {
+            last_event: decisions.decided(),
+            model: decisions.model,
+            quarantine: decisions.quarantine.clone(),
+            has_pending_models: ledger.pending().iter().any(is_model),
+            is_local: ledger.is_local(),
+            hour_of_last_write: last_write.map(|time| time.as_secs() / 3600),
+        }
+    }
+}
+
+fn is_model((change, _): &(DecisionChange, SystemTime)) -> bool {
+    matches!(change, DecisionChange::Model(_))
+}

@@ -1,0 +1,306 @@
+//! The events from the publisher and the disk: a model arrives, a write ends, or the publisher drops the group.
+//!
+//! The publisher sets `v2` while the nodes have `v1`. [`Group::set_model`] stages `v2`, and [`Group::begin_write`] returns an archive
+//! that includes it. The nodes normally get `v2` only after [`Group::write_ended`], so that a restart does not restore an older model than
+//! they have. There are three exceptions:
+//!
+//! - The write is slow. [`Group::hurry`] releases the endpoints, secrets and runtime layers first, and the configuration after a longer
+//!   wait. It releases the whole model at the first deadline if the configuration is unchanged, or if the group has no earlier model from
+//!   the publisher.
+//! - The write fails. The nodes get `v2` anyway, and later models are not staged until a write succeeds.
+//! - There is no disk, so no model is staged.
+
+use std::time::Duration;
+
+use portolan_core::Snapshot;
+
+use crate::archive::{Archive, Circumstances};
+use crate::configuration::compose::compose;
+use crate::configuration::{Config, ConfigId};
+use crate::group::fleet::following::Follower;
+use crate::group::node_group::Group;
+use crate::group::reports::notices::update_notice;
+use crate::group::retention::{self, ParkedBecause};
+use crate::group::staging::Hurry;
+use crate::group::state::Origin;
+use crate::group::state::variants::Variants;
+use crate::quarantine::empties_backend;
+use crate::rollout::RolloutChange;
+
+impl Group {
+    /// The last model from the publisher, even if it waits for the disk.
+    pub(crate) fn newest_model(&self) -> Option<&Config> {
+        self.staging.newest().or_else(|| self.state.archive.model())
+    }
+
+    /// Whether the group only has a model from the disk.
+    pub(crate) fn is_restored(&self) -> bool {
+        !self.state.is_live() && !self.is_staging() && self.state.archive.model().is_some()
+    }
+
+    /// The publisher is about to translate the group, so new nodes wait for the result instead of getting the stored model.
+    pub(crate) fn expect_translation(&mut self) {
+        if self.is_restored() {
+            self.state.origin = Origin::DiskUntilTranslated;
+        }
+    }
+
+    /// A translation has passed the gates. Returns whether running nodes have waited for that.
+    pub(crate) fn config_confirmed(&mut self) -> bool {
+        std::mem::take(&mut self.state.has_stored_config)
+    }
+
+    /// The translation has given no model, so the stored one stays in use.
+    pub(crate) fn keep_restored(&mut self) {
+        self.state.has_stored_config |= self.is_restored();
+        if self.state.origin == Origin::DiskUntilTranslated {
+            self.state.origin = Origin::Disk;
+            self.retention.unpark();
+        }
+    }
+
+    /// Takes a snapshot from the publisher. With `waits_for_disk`, nodes get it after the next write.
+    pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits_for_disk: bool) -> ConfigId {
+        self.state.follow_clock();
+        self.unpark();
+        let state = &mut self.state;
+        let types = &state.settings.types;
+        let mut model = types.config(snapshot, state.settings.clock.time());
+        if let Some(label) = &model.label {
+            state.fleet.label_arrived(label);
+        }
+        let current = state.archive.model();
+        if let Some(current) = current
+            && types.id(&current.snapshot) == model.id
+        {
+            // After a denial, the publisher returns the restored configuration with new endpoints. The disk may have left resources
+            // out of that configuration, so its content would give it another id.
+            model.id = current.id;
+            model.omitted = current.omitted.clone();
+        } else {
+            state.has_stored_config = false;
+        }
+        let id = model.id;
+        let is_new = current.is_none_or(|current| !current.snapshot.same_content(&model.snapshot));
+        if waits_for_disk && is_new {
+            self.staging.add(model);
+        } else {
+            self.staging.discard();
+            self.adopt(&model);
+        }
+        id
+    }
+
+    /// Whether a new model can affect streams that the cache does not wake.
+    pub(crate) fn needs_pass(&self) -> bool {
+        let state = &self.state;
+        !state.decisions().is_idle()
+            || state.has_pending_decisions()
+            || state.served() != state.model_id()
+    }
+
+    /// Starts a write. Returns its number, and the archive as it is after the newest model.
+    pub(crate) fn begin_write(&mut self) -> (u64, Archive) {
+        self.state.follow_clock();
+        self.state.is_unsaved = false;
+        self.retention.store_last_use(&mut self.state);
+        let mut archive = self.state.archive.clone();
+        if let Some(model) = self.staging.newest() {
+            archive.add_model(model.clone(), self.circumstances(), &self.state.settings);
+        }
+        let number = self.staging.begin(self.state.settings.clock.elapsed());
+        (number, archive)
+    }
+
+    pub(crate) fn is_staging(&self) -> bool {
+        self.staging.newest().is_some()
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.staging.is_writing()
+    }
+
+    /// A write has succeeded or failed.
+    pub(crate) fn write_ended(&mut self, number: u64) {
+        let now = self.state.settings.clock.elapsed();
+        if let Some(model) = self.staging.ended(number, now) {
+            self.adopt(&model);
+        }
+    }
+
+    /// Returns the error if it is the first one since the last success.
+    pub(crate) fn set_disk_error(&mut self, error: Option<String>) -> Option<String> {
+        let now = self.state.settings.clock.time();
+        update_notice(&mut self.disk_error, error, now)
+    }
+
+    /// Lets models pass a slow write. Returns the time of the next call.
+    pub(crate) fn hurry(&mut self) -> Option<Duration> {
+        let state = &self.state;
+        let current = if state.is_live() {
+            state.archive.model()
+        } else {
+            None
+        };
+        match self.staging.hurry(current, state.settings.clock.elapsed()) {
+            Some(Hurry::Everything(newest)) => self.adopt(&newest),
+            Some(Hurry::Endpoints(newest)) => {
+                if let Some(current) = current {
+                    let old = &current.snapshot;
+                    let with_new_endpoints = Config {
+                        snapshot: compose(old, &newest.snapshot, &[old], &state.settings),
+                        ..current.clone()
+                    };
+                    self.adopt(&with_new_endpoints);
+                }
+            }
+            None => {}
+        }
+        self.staging.deadline()
+    }
+
+    fn circumstances(&self) -> Circumstances {
+        Circumstances {
+            is_first: !self.state.is_live(),
+            has_nodes: self.state.streams.has_nodes(),
+            in_steps: self.state.changes_in_steps(),
+        }
+    }
+
+    /// Makes this the model from which the nodes are served.
+    fn adopt(&mut self, model: &Config) {
+        let circumstances = self.circumstances();
+        let state = &mut self.state;
+        // The previous snapshot, if only endpoints, secrets or runtime layers change.
+        let mut with_same_config = None;
+        match state.archive.model() {
+            Some(previous) if previous.id == model.id => {
+                if state.is_live() {
+                    with_same_config = Some(previous.snapshot.clone());
+                }
+            }
+            _ => self.follower.config_arrives(state, model.id),
+        }
+        state
+            .archive
+            .add_model(model.clone(), circumstances, &state.settings);
+        state.origin = Origin::ModelSource;
+
+        // A backend that loses its endpoints can end a quarantine, like a change of the configuration.
+        let references = &*state.settings.references;
+        if let Some(previous) = &with_same_config
+            && !(state.has_quarantine() && empties_backend(previous, &model.snapshot, references))
+        {
+            state.variants.model_changed(
+                previous,
+                &model.snapshot,
+                &state.archive,
+                &state.settings,
+            );
+        } else {
+            state.variants = Variants::default();
+            self.quarantine.retire_corrected(state);
+        }
+
+        // An urgent change skips the steps.
+        if model.snapshot.is_urgent() && state.rollout_target() == Some(model.id) {
+            state.decide_on_rollout(model.id, RolloutChange::Complete);
+        }
+    }
+}
+
+/// The end of a group, see [`retention`].
+impl Group {
+    /// Returns whether the group stays although the publisher has cleared it. It then waits for a translation, like a restored group.
+    pub(crate) fn park(&mut self) -> bool {
+        self.park_because(ParkedBecause::Unused)
+    }
+
+    /// The model no longer has the group. Only a new model serves it again.
+    pub(crate) fn end(&mut self) {
+        if !self.park_because(ParkedBecause::Ended) {
+            self.clear();
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        let archive = &mut self.state.archive;
+        archive.history.clear();
+        archive.timeline.clear();
+        archive.updates.0.clear();
+        archive.answers = Vec::new();
+        archive.earlier = None;
+        self.state.origin = Origin::Disk;
+        self.state.variants = Variants::default();
+        self.retention.unpark();
+        self.staging.discard();
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        self.retention.has_ended()
+    }
+
+    pub(crate) fn is_parked(&self) -> bool {
+        self.retention.is_parked()
+    }
+
+    pub(crate) fn stays_parked(&self) -> bool {
+        self.retention.stays_parked(&self.state)
+    }
+
+    /// Whether the group only remains for its history.
+    pub(crate) fn is_only_history(&self) -> bool {
+        self.is_parked() && !retention::has_only_copy(&self.state)
+    }
+
+    /// The group has a stream, or its last one has just ended. Returns whether the disk needs the new time.
+    pub(crate) fn note_use(&mut self) -> bool {
+        self.retention.note_use(&mut self.state)
+    }
+
+    pub(crate) fn was_used_recently(&self) -> bool {
+        self.retention.was_used_recently(&self.state)
+    }
+
+    fn park_because(&mut self, reason: ParkedBecause) -> bool {
+        if !self.retention.try_park(&self.state, reason) {
+            return false;
+        }
+        self.state.origin = Origin::DiskUntilTranslated;
+        self.state.is_commanded = false;
+        self.staging.discard();
+        self.state.fleet.needs_pass.notify_one();
+        true
+    }
+
+    /// The publisher serves the group again.
+    fn unpark(&mut self) {
+        // Without a hold, the nodes may have had newer configurations elsewhere, and only a record would show that.
+        let starts_anew = self.is_only_history()
+            && self.state.archive.ledger.is_local()
+            && !self.state.has_pending_decisions();
+        if starts_anew {
+            self.start_anew();
+        }
+        self.retention.unpark();
+    }
+
+    /// Lets the next model count as the first one. The history returns after that model, see [`Archive::earlier`].
+    fn start_anew(&mut self) {
+        let mut earlier = None;
+        if self.retention.keeps_history(&self.state) {
+            let archive = Box::new(self.state.archive.clone());
+            earlier = Some((archive, self.state.settings.history));
+        }
+        self.clear();
+        self.state.archive = Archive {
+            key: self.state.archive.key,
+            clock_setting: self.state.archive.clock_setting.take(),
+            earlier,
+            types: self.state.settings.types.clone(),
+            ..Archive::default()
+        };
+        self.membership.forget_decisions();
+        self.follower = Follower::default();
+    }
+}

@@ -1,0 +1,33 @@
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::configuration::ConfigId;
+use crate::fleet::VoteSubject;
+use crate::fleet::order::Order;
+
+/// A group as a pass of the fleet sees it.
+#[derive(Debug)]
+pub(crate) struct GroupSummary {
+    /// The configuration that needs the verdict of a cohort.
+    pub(crate) config: Option<ConfigId>,
+    /// The time since this configuration arrived or was released.
+    pub(crate) age: Duration,
+    /// The cohort that this configuration was in.
+    pub(crate) joined: Option<ConfigId>,
+    /// The cohort that an earlier configuration of the group was in.
+    pub(crate) left: Option<ConfigId>,
+    /// The cohort whose failure holds the group.
+    pub(crate) failed_in: Option<ConfigId>,
+    /// A failed cohort whose canaries had the previous model. Only one pass gets it.
+    pub(crate) corrected: Option<ConfigId>,
+    /// Whether the group has a configuration to return to.
+    pub(crate) has_base: bool,
+    /// Whether the nodes have the first model of the group, which skipped the steps.
+    pub(crate) is_first: bool,
+    /// The rollback of the fleet that holds the group.
+    pub(crate) order: Option<Order>,
+    /// The first step that selects a node of the group by its attributes.
+    pub(crate) first_step: Option<usize>,
+    /// The suspects, each with its voters.
+    pub(crate) votes: Vec<(VoteSubject, BTreeSet<String>)>,
+}

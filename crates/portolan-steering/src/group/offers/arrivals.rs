@@ -1,0 +1,342 @@
+//! Lets a running node keep the configuration that it arrives with, until a rollout reaches it.
+//!
+//! Two replicas have the models `v1` to `v3`, and all nodes use the first replica. There, `v2` has passed its rollout and `v3` has
+//! failed. The second replica has no nodes, so it has run no rollout, and its model `v3` is *untried*. The first replica stops:
+//!
+//! 1. Each node reconnects to the second replica, and its [claims](crate::group::stream::claims) are those of `v2`. It keeps `v2`.
+//! 2. The first such node starts a rollout of `v3`. New nodes still get `v3`, because a claim decides only for its own node.
+//! 3. The rollout fails. Its canaries return to `v2`, and no other running node has changed. New nodes get the previous model.
+//!
+//! If `v3` had passed on the first replica, the nodes would arrive with it, and no rollout would start.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::recognition::{Recognized, recognize};
+use crate::configuration::ConfigId;
+use crate::decisions::{DecisionChange, Phase};
+use crate::fleet::Cohort;
+use crate::group::state::GroupState;
+use crate::group::stream::{Kept, Stream};
+use crate::rollout::plan::RolloutPlan;
+use crate::rollout::{Rollout, RolloutChange};
+
+/// The reached nodes that a group remembers. Above this number, each node counts as reached.
+const MAX_REACHED: usize = 65_536;
+
+/// The rollouts since all nodes last had to get the same configuration. Only this process knows them.
+#[derive(Debug, Default)]
+pub(crate) struct Arrivals {
+    /// Whether a stream may have a [`Kept`] configuration.
+    is_in_use: bool,
+    /// Whether a node keeps another configuration than the untried model.
+    needs_rollout: bool,
+    /// The untried model whose rollout an arriving node has started.
+    for_new_nodes: Option<ConfigId>,
+    /// The configurations that the rollouts have sent.
+    targets: BTreeSet<ConfigId>,
+    /// The nodes that got them, each with the configuration that it had kept before.
+    reached: BTreeMap<String, Option<Kept>>,
+}
+
+/// The state of a group, as far as it decides whether a node may keep its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Situation {
+    /// All nodes get the served configuration: it has passed its rollout, an operator has chosen it, or there is no plan.
+    Binding,
+    /// The model has arrived while the group had no nodes.
+    Untried,
+    Rollout,
+    FailedRollout,
+}
+
+impl Arrivals {
+    /// Reads the new claims of a stream, and returns the configuration that the stream gets.
+    pub(crate) fn config_for(&mut self, state: &mut GroupState, id: u64) -> Option<Kept> {
+        let served = Kept::Config(state.served()?);
+        let situation = Situation::of(state);
+        let mut has_new_claims = false;
+        // A stored model is no measure for a claim, because it can have any age.
+        if state.is_live() {
+            has_new_claims = state.streams.get_mut(id)?.claims.identify(&state.archive);
+        }
+        if situation == Situation::Binding {
+            return Some(served);
+        }
+        self.is_in_use = true;
+        if has_new_claims {
+            let kept = self.kept_on_arrival(state, id, situation);
+            state.streams.get_mut(id)?.kept = kept;
+        }
+
+        let stream = state.streams.get_mut(id)?;
+        if situation == Situation::Untried {
+            let kept = *stream.kept.get_or_insert(served);
+            self.needs_rollout |= kept != served;
+            return Some(kept);
+        }
+        if let Some(rollout) = state.archive.ledger.decisions().rollout() {
+            let is_new_node = stream.offered.is_none() && !stream.is_resumed;
+            if is_new_node {
+                stream.kept = self.for_new_nodes.map(Kept::Config);
+            }
+            let plan = state.settings.plan.as_ref()?;
+            if let Some(config) = self.config_if_reached(stream, rollout, plan) {
+                return Some(Kept::Config(config));
+            }
+        }
+        if self.must_return_to_served(state, state.streams.get(id)?, situation) {
+            state.streams.get_mut(id)?.kept = None;
+        }
+        Some(state.streams.get(id)?.kept.unwrap_or(served))
+    }
+
+    /// The configuration of a node that this rollout or an overtaken one has reached.
+    fn config_if_reached(
+        &mut self,
+        stream: &mut Stream,
+        rollout: &Rollout,
+        plan: &RolloutPlan,
+    ) -> Option<ConfigId> {
+        let target = rollout.config_of(plan, &stream.node, stream.chosen_in)?;
+        self.note_reached(&stream.node, stream.kept, target);
+        // The target of an overtaken rollout would be a step back for a node that arrived with the model.
+        if stream.kept == Some(Kept::Config(rollout.to)) {
+            return Some(rollout.to);
+        }
+        if rollout.was_overtaken_in_last_step(target, plan) {
+            // This configuration has passed its steps, so a failure of the next one must not take it from the node.
+            stream.kept = Some(Kept::Config(target));
+            if let Some(before) = self.reached.get_mut(&stream.node) {
+                *before = stream.kept;
+            }
+        }
+        Some(target)
+    }
+
+    /// Whether a node that is no canary loses the configuration that it has kept so far.
+    fn must_return_to_served(
+        &self,
+        state: &GroupState,
+        stream: &Stream,
+        situation: Situation,
+    ) -> bool {
+        match stream.kept {
+            // A node that got the failed change from another replica keeps it, unless the node NACKs it. With a shared store, that
+            // replica ran the same rollout, so the failure applies.
+            Some(Kept::Config(config)) if state.decisions().denied.contains(&config) => {
+                self.has_reached(&stream.node) || stream.nacks(config) || state.settings.is_shared
+            }
+            // The configuration has dropped out of the history.
+            Some(Kept::Config(config)) => state.archive.config(config).is_none(),
+            // A canary must lose the failed change, and this replica cannot send what the node had before.
+            Some(Kept::Unsendable) => {
+                situation == Situation::FailedRollout && self.has_reached(&stream.node)
+            }
+            None => false,
+        }
+    }
+
+    /// The configuration that a node keeps because of its claims. `None` if it gets the served one.
+    fn kept_on_arrival(
+        &mut self,
+        state: &mut GroupState,
+        id: u64,
+        situation: Situation,
+    ) -> Option<Kept> {
+        let served = state.served()?;
+        let model = state.model_id()?;
+        let recognized = recognize(state, id)?;
+        let node = &state.streams.get(id)?.node;
+        // A canary that reconnects still returns to its earlier configuration, unless its claims show that it has moved on.
+        let may_be_from_our_rollout = match recognized {
+            Recognized::Config(config) => self.targets.contains(&config),
+            Recognized::Ambiguous => true,
+            Recognized::Unknown => situation == Situation::FailedRollout,
+        };
+        if may_be_from_our_rollout && let Some(before) = self.reached.get(node) {
+            return *before;
+        }
+        match (recognized, situation) {
+            (Recognized::Config(config), _) if config == served || config == model => {
+                Some(Kept::Config(config))
+            }
+            // The node has missed a rollback, so it gets the model without waiting for a step.
+            (Recognized::Config(config), Situation::Untried)
+                if state.decisions().denied.contains(&config) =>
+            {
+                None
+            }
+            // A claim must not obtain a secret that the model has removed, because it may be revoked.
+            (Recognized::Config(config), _) => match state.missing_secret(config) {
+                Some(_) => Some(Kept::Unsendable),
+                None => Some(Kept::Config(config)),
+            },
+            // Only a known earlier configuration starts the rollout of an untried model.
+            (_, Situation::Untried) => None,
+            // The node can have a newer configuration than the served one. Only the model is certainly no step back.
+            (Recognized::Unknown, Situation::Rollout) => {
+                self.note_reached(node, None, model);
+                Some(Kept::Config(model))
+            }
+            (Recognized::Unknown | Recognized::Ambiguous, _) => Some(Kept::Unsendable),
+        }
+    }
+
+    /// Whether the driver must call [`start_needed_rollout`](Self::start_needed_rollout).
+    pub(crate) fn needs_rollout(&self) -> bool {
+        self.needs_rollout
+    }
+
+    /// Starts the rollout of an untried model, if a node keeps an earlier configuration.
+    pub(crate) fn start_needed_rollout(&mut self, state: &mut GroupState) {
+        let is_needed = std::mem::take(&mut self.needs_rollout);
+        if !is_needed || Situation::of(state) != Situation::Untried {
+            return;
+        }
+        // The node may have left since, or a later claim may have shown that it has the model.
+        let model = state.served().map(Kept::Config);
+        if !state
+            .streams
+            .iter()
+            .any(|stream| keeps_other(stream, model))
+        {
+            return;
+        }
+        self.for_new_nodes = start_rollout_of_model(state);
+        if self.for_new_nodes.is_none() {
+            // Without a rollout, the nodes would wait for ever.
+            for stream in state.streams.iter_mut() {
+                stream.kept = model;
+            }
+        }
+    }
+
+    /// Forgets the kept configurations when all nodes must get the served one. Must run after each decision.
+    pub(crate) fn forget_if_over(&mut self, state: &mut GroupState) {
+        if !self.is_in_use {
+            return;
+        }
+        let situation = Situation::of(state);
+        if situation == Situation::Binding || is_untried_without_nodes(state) {
+            *self = Self::default();
+            for stream in state.streams.iter_mut() {
+                stream.kept = None;
+            }
+            return;
+        }
+        if situation != Situation::Rollout {
+            self.for_new_nodes = None;
+        }
+        // Rollouts can overtake each other without an end, so the set needs a limit.
+        self.targets
+            .retain(|target| state.archive.config(*target).is_some());
+    }
+
+    fn has_reached(&self, node: &str) -> bool {
+        self.reached.len() >= MAX_REACHED || self.reached.contains_key(node)
+    }
+
+    fn note_reached(&mut self, node: &str, before: Option<Kept>, target: ConfigId) {
+        self.targets.insert(target);
+        if !self.has_reached(node) {
+            self.reached.insert(node.to_owned(), before);
+        }
+    }
+}
+
+impl Situation {
+    fn of(state: &GroupState) -> Self {
+        let decisions = state.decisions();
+        let Some(model) = state.archive.model() else {
+            return Self::Binding;
+        };
+        if state.settings.plan.is_none() {
+            return Self::Binding;
+        }
+        if decisions.rollout().is_some() {
+            return Self::Rollout;
+        }
+        // Replicas that share their decisions run each rollout together, so no model is untried, and a failure concerns them all.
+        if state.settings.is_shared {
+            return Self::Binding;
+        }
+        if decisions.has_failed_rollout() {
+            return Self::FailedRollout;
+        }
+        let needs_no_rollout = decisions.base() == Some(model.id) || model.snapshot.is_urgent();
+        let serves_model = decisions.phase == Phase::Follow && state.served() == Some(model.id);
+        if serves_model && !needs_no_rollout {
+            return Self::Untried;
+        }
+        Self::Binding
+    }
+}
+
+/// Whether the group only serves its model because it has no nodes.
+pub(crate) fn is_untried_without_nodes(state: &GroupState) -> bool {
+    Situation::of(state) == Situation::Untried && !state.streams.has_nodes()
+}
+
+/// A group without nodes has followed a change that other groups withhold. Its first node must not get this change either.
+pub(crate) fn join_withheld_change(state: &mut GroupState) {
+    if !state.settings.shares_rollouts() || !state.is_live() || !is_untried_without_nodes(state) {
+        return;
+    }
+    let view = state.fleet.view();
+    let Some(model) = state.archive.model() else {
+        return;
+    };
+    let Some(cohort) = view.withheld.cohort_of(model, &view.state) else {
+        return;
+    };
+    let Some(to) = start_rollout_of_model(state) else {
+        return;
+    };
+    if let Some(reason) = view.state.cohort(cohort).and_then(Cohort::failure) {
+        state.decide_on_rollout(to, RolloutChange::FailShared(cohort, reason.to_owned()));
+    }
+}
+
+/// The number of streams that a failed rollout leaves with another configuration than the served one.
+pub(crate) fn streams_left_alone(state: &GroupState) -> usize {
+    if Situation::of(state) != Situation::FailedRollout {
+        return 0;
+    }
+    let served = state.served().map(Kept::Config);
+    let streams = state.streams.iter();
+    streams.filter(|stream| keeps_other(stream, served)).count()
+}
+
+/// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
+pub(crate) fn kept_configs(state: &GroupState) -> BTreeMap<Option<ConfigId>, usize> {
+    let mut counts = BTreeMap::new();
+    if Situation::of(state) == Situation::Binding {
+        return counts;
+    }
+    for stream in state.streams.open() {
+        let config = match stream.kept {
+            Some(Kept::Config(config)) => Some(config),
+            Some(Kept::Unsendable) => None,
+            None => state.served(),
+        };
+        *counts.entry(config).or_default() += 1;
+    }
+    counts
+}
+
+fn keeps_other(stream: &Stream, served: Option<Kept>) -> bool {
+    stream.kept.is_some() && stream.kept != served
+}
+
+/// Returns the model, unless the group has no earlier configuration to which a failure could return.
+fn start_rollout_of_model(state: &mut GroupState) -> Option<ConfigId> {
+    let to = state.model_id()?;
+    let decisions = state.decisions();
+    // The base is the previous model, and never the claim of a node, because a client chooses its claims.
+    let newest_first = state.archive.history.iter().rev().map(|config| config.id);
+    let mut earlier = newest_first.chain(decisions.base());
+    let base = earlier.find(|id| *id != to && !decisions.denied.contains(id))?;
+    state.archive.config(base)?;
+    state.decide(DecisionChange::CatchUp { to, base });
+    Some(to)
+}

@@ -1,0 +1,226 @@
+//! The reasons why the nodes of a group do not get the model.
+
+use std::time::{Duration, SystemTime};
+
+use portolan_core::Withheld;
+
+use super::notices::{Notice, update_notice};
+use crate::configuration::ConfigId;
+use crate::decisions::Until;
+use crate::group::node_group::Group;
+use crate::group::offers::arrivals;
+use crate::group::state::{GroupState, Origin};
+use crate::quarantine::Suspect;
+use crate::status::hold::{Hold, HoldCause};
+
+/// The holds of one group.
+struct Holds<'a> {
+    group: &'a str,
+    list: Vec<Hold>,
+}
+
+impl Group {
+    /// Sorted by their causes.
+    pub(crate) fn holds(&self, name: &str) -> Vec<Hold> {
+        let state = &self.state;
+        let mut holds = Holds {
+            group: name,
+            list: Vec::new(),
+        };
+        if self.is_parked() {
+            // Only a rollback until a release is sure to last. The source may have ended other holds, but the group is not translated.
+            if let Some((Until::Released, _)) = state.decisions().rollback()
+                && let Some(model) = state.archive.model()
+            {
+                holds.add_phase(state, model.since);
+                holds.list.retain(|hold| hold.cause == HoldCause::Rollback);
+            }
+            return holds.list;
+        }
+        let Some(model) = self.newest_model() else {
+            return Vec::new();
+        };
+        self.add_store_holds(&mut holds);
+        let notices = &self.notices;
+        holds.add_notice(HoldCause::MissingSecret, &notices.missing_secret);
+        holds.add_notice(HoldCause::Probing, self.quarantine.search_notice());
+        if !self.membership.has_nodes_of_other_groups(state) {
+            holds.add_notice(HoldCause::SmallGroup, &notices.too_small.confirmed());
+        }
+        holds.add_notice(HoldCause::NameClash, &notices.name_clash);
+        holds.add_phase(state, model.since);
+        for suspect in &state.decisions().quarantine.0 {
+            // A suspect is no hold while it lacks a quorum, or if only other replicas still need it.
+            if !self.quarantine.protected_clients(state, suspect).is_empty() {
+                let since = suspect.since.or_else(|| state.decisions().since());
+                let reason = describe_quarantine(state, suspect);
+                holds.add(HoldCause::Quarantine, reason, since.unwrap_or(model.since));
+            }
+        }
+        holds.list.sort_by_key(|hold| hold.cause);
+        holds.list
+    }
+
+    fn add_store_holds(&self, holds: &mut Holds<'_>) {
+        let state = &self.state;
+        let clock = &state.settings.clock;
+        holds.add_notice(HoldCause::StoreFailed, &self.disk_error);
+        if let Some((mut reason, since)) = state.store_error.clone() {
+            if !state.knows_decisions() {
+                reason.push_str("; reconnected nodes keep their configuration until the store works or the group is released");
+            }
+            holds.add(HoldCause::StoreFailed, reason, since);
+        }
+        if let Some(since) = self.staging.slow_since(clock.elapsed()) {
+            let reason = format!(
+                "a write to the disk takes more than {:?}; endpoints and secrets go ahead",
+                self.staging.wait()
+            );
+            holds.add(HoldCause::StoreSlow, reason, clock.time_at(since));
+        }
+        // The model source has a model, which the group gets with its first node.
+        let awaits_node = state.origin == Origin::DiskUntilTranslated && state.streams.is_empty();
+        if self.is_restored() && !awaits_node {
+            let reason =
+                "no model has been published since the start; new nodes get the stored one";
+            let start = clock.time_at(Duration::ZERO);
+            holds.add(HoldCause::Restored, reason.to_owned(), start);
+        }
+    }
+
+    /// Another group key has this name. Returns a warning once.
+    pub(crate) fn name_clashes(&mut self, name: &str) -> Option<String> {
+        let text = format!(
+            "another group key has the name {name:?}; give the keys distinct names with `with_group_names`"
+        );
+        let now = self.state.settings.clock.time();
+        update_notice(&mut self.notices.name_clash, Some(text), now)
+    }
+
+    /// The snapshots that nodes have instead of the model, for the status of a translator's parts. `None` without a hold, because a
+    /// node then only lags behind the model.
+    pub(crate) fn withheld(&self) -> Option<Withheld> {
+        let mut holds = self.holds("");
+        holds.retain(|hold| {
+            !matches!(
+                hold.cause,
+                HoldCause::StoreDamaged | HoldCause::SmallGroup | HoldCause::NameClash
+            )
+        });
+        // The problems of a store come first, but a decision is the more likely reason.
+        let reason = with_cause(holds.last()?);
+        let mut nodes = Vec::new();
+        for stream in self.state.streams.open() {
+            if let Some(loaded) = &stream.loaded {
+                nodes.push((stream.node.clone(), loaded.snapshot.clone()));
+            }
+        }
+        let mut quarantined = Vec::new();
+        for suspect in &self.state.decisions().quarantine.0 {
+            let piece = &suspect.finding.piece;
+            let title = piece.to_string();
+            let Some(hold) = holds.iter().find(|hold| hold.reason.starts_with(&title)) else {
+                continue;
+            };
+            let host = match suspect.tied_to {
+                // The error of tied hosts can belong to another tenant, so only the whole route configuration gets it.
+                Some(_) => None,
+                None => piece.host.as_deref().map(Into::into),
+            };
+            let name = piece.name.as_str().into();
+            quarantined.push((piece.url(), name, host, with_cause(hold)));
+        }
+        Some(Withheld {
+            reason,
+            quarantined,
+            nodes,
+        })
+    }
+}
+
+impl Holds<'_> {
+    fn add(&mut self, cause: HoldCause, reason: String, since: SystemTime) {
+        self.list.push(Hold {
+            group: self.group.to_owned(),
+            cause,
+            reason,
+            since,
+        });
+    }
+
+    fn add_notice(&mut self, cause: HoldCause, notice: &Notice) {
+        if let Some((reason, since)) = notice {
+            self.add(cause, reason.clone(), *since);
+        }
+    }
+
+    /// Adds the holds that follow from a rollback, a rollout, or the model of another replica.
+    fn add_phase(&mut self, state: &GroupState, model_since: SystemTime) {
+        let (Some(model), Some(served)) = (state.model_id(), state.served()) else {
+            return;
+        };
+        let decisions = state.decisions();
+        let since = decisions.since().unwrap_or(model_since);
+        if served != ConfigId::UNKNOWN && state.archive.config(served).is_none() {
+            // During a rollout, new nodes get its target instead.
+            let effect = match decisions.rollout() {
+                Some(_) => "",
+                None => ", so new nodes get no configuration",
+            };
+            let text = format!(
+                "cannot read the stored decisions: their configuration {served} is lost{effect}; correct the model, and then release the group"
+            );
+            self.add(HoldCause::StoreFailed, text, since);
+        }
+        if let Some((until, reason)) = decisions.rollback() {
+            if served == ConfigId::UNKNOWN {
+                let text = format!(
+                    "this replica has no earlier configuration of the group, so running nodes keep theirs and new nodes wait: {reason}"
+                );
+                self.add(HoldCause::NoEarlierConfig, text, since);
+                return;
+            }
+            let end = match until {
+                Until::Released => "it is released",
+                Until::ModelChanges => "the model changes",
+            };
+            let mut text = format!("to {served} until {end}: {reason}");
+            let left_alone = arrivals::streams_left_alone(state);
+            if left_alone > 0 {
+                text.push_str(&format!(
+                    "; {left_alone} streams keep the configuration that they connected with, until a rollback command"
+                ));
+            }
+            self.add(HoldCause::Rollback, text, since);
+        } else if let Some(rollout) = decisions.rollout() {
+            let text = format!("rollout of {} in step {}", rollout.to, rollout.step + 1);
+            self.add(HoldCause::Rollout, text, since);
+        } else if served != model {
+            let text = format!("the model of this replica is {model}, but the nodes get {served}");
+            self.add(HoldCause::ReplicasDiffer, text, since.max(model_since));
+        }
+    }
+}
+
+fn describe_quarantine(state: &GroupState, suspect: &Suspect) -> String {
+    let piece = &suspect.finding.piece;
+    let mut text = format!("{piece} is quarantined");
+    // A rollback keeps a piece in use after its correction.
+    if state.is_live()
+        && state.decisions().rollback().is_some()
+        && let Some(model) = state.archive.model()
+        && piece.version(&model.snapshot) != Some(suspect.finding.version)
+    {
+        text.push_str(" in a version that the source no longer has");
+    }
+    if let Some(host) = &suspect.tied_to {
+        text.push_str(&format!(
+            ", together with {host:?}, which can be the cause instead"
+        ));
+    }
+    format!("{text}: {}", suspect.error)
+}
+
+fn with_cause(hold: &Hold) -> String {
+    format!("{}: {}", hold.cause.name(), hold.reason)
+}

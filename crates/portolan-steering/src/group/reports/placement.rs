@@ -1,0 +1,185 @@
+//! Which nodes get which configuration, and which configurations nodes have had.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use portolan_core::Snapshot;
+
+use crate::configuration::ConfigId;
+use crate::decisions::Until;
+use crate::group::node_group::Group;
+use crate::group::offers::arrivals;
+use crate::group::state::GroupState;
+use crate::group::stream::Stream;
+use crate::rollout::Rollout;
+use crate::rollout::plan::{RolloutPlan, Step};
+
+/// The configurations that a group assigns to its nodes.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Placement {
+    /// The configuration of all nodes except canaries.
+    pub served: ConfigId,
+    /// The time since when these nodes get it. A store keeps it over a restart.
+    pub since: Option<SystemTime>,
+    /// The configuration of the canaries.
+    pub canaries: Option<ConfigId>,
+    /// The end of the rollback in effect.
+    pub until: Option<Until>,
+}
+
+/// A node of this replica during a rollout.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PlacedNode {
+    /// The id of the node.
+    pub id: String,
+    /// The configuration that its stream has loaded, or else the assigned one.
+    pub config: ConfigId,
+    /// The step that has reached the node or will reach it, from 1.
+    pub step: usize,
+}
+
+/// A step of the rollout plan.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct PlannedStep {
+    /// `None` if the step selects nodes by their attributes.
+    pub percent: Option<u8>,
+    /// The soak time.
+    pub soak: Duration,
+}
+
+/// How far a configuration of the history has come.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Reception {
+    /// The configuration.
+    pub id: ConfigId,
+    /// The number of later periods in the timeline, if the configuration was ever assigned to all nodes.
+    pub periods_ago: Option<usize>,
+    /// Whether a node of this replica ACKed it.
+    pub has_ack: bool,
+    /// Whether a node of this replica NACKed it, apart from its quarantined parts.
+    pub has_nack: bool,
+    /// Its replacement on the nodes, if parts of it were in a quarantine that has ended. A rollback to it sends this configuration.
+    pub stand_in: Option<ConfigId>,
+    /// Whether no node of this replica could answer it. The nodes may have had it from another replica.
+    pub had_no_nodes: bool,
+}
+
+impl Group {
+    pub(crate) fn placement(&self) -> Option<Placement> {
+        let state = &self.state;
+        let served = state.served()?;
+        let since = match state.archive.timeline.last() {
+            Some(period) if period.config == served => Some(period.since),
+            _ => None,
+        };
+        Some(Placement {
+            served,
+            since,
+            canaries: state.rollout_target(),
+            until: state.decisions().rollback().map(|(until, _)| until),
+        })
+    }
+
+    /// Empty without a rollout. A node has an entry for each of its streams.
+    pub(crate) fn placed_nodes(&self) -> Vec<PlacedNode> {
+        let state = &self.state;
+        let (Some(rollout), Some(plan)) = (state.decisions().rollout(), &state.settings.plan)
+        else {
+            return Vec::new();
+        };
+        let streams = state.streams.open();
+        streams
+            .filter_map(|stream| place(state, stream, rollout, plan))
+            .collect()
+    }
+
+    /// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
+    pub(crate) fn kept_configs(&self) -> BTreeMap<Option<ConfigId>, usize> {
+        arrivals::kept_configs(&self.state)
+    }
+
+    pub(crate) fn receptions(&mut self) -> Vec<Reception> {
+        let state = &mut self.state;
+        let ids = Vec::from_iter(state.archive.configs().map(|config| config.id));
+        ids.into_iter().map(|id| reception(state, id)).collect()
+    }
+
+    /// A configuration without its quarantined pieces. `None` if it has none.
+    pub(crate) fn without_quarantined(&mut self, id: ConfigId) -> Option<Snapshot> {
+        if !self.state.has_quarantine() {
+            return None;
+        }
+        let variant = self.state.default_variant(id)?;
+        if variant.content == id {
+            return None;
+        }
+        Some(variant.snapshot)
+    }
+}
+
+fn place(
+    state: &GroupState,
+    stream: &Stream,
+    rollout: &Rollout,
+    plan: &RolloutPlan,
+) -> Option<PlacedNode> {
+    let config = match stream.loaded_config() {
+        Some(loaded) => loaded,
+        // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
+        None => match rollout.config_of(plan, &stream.node, stream.chosen_in) {
+            Some(assigned) => assigned,
+            None => state.served()?,
+        },
+    };
+    let rank = rollout.rank(&stream.node);
+    let mut shares = plan.steps.iter().map(Step::share);
+    let by_share = shares.position(|share| share.is_some_and(|share| rank < share.into()));
+    // A step can draft a node ahead of the plan.
+    let by_draft = (config == rollout.to).then_some(rollout.step);
+    let steps = [by_share, stream.chosen_in, by_draft];
+    Some(PlacedNode {
+        id: stream.node.clone(),
+        config,
+        step: steps.into_iter().flatten().min()? + 1,
+    })
+}
+
+fn reception(state: &mut GroupState, id: ConfigId) -> Reception {
+    let sent_instead = state.sent_instead_of(id);
+    let archive = &state.archive;
+    // A rollback to the configuration has a period of the one that is sent instead, unless that one has its own entry.
+    let alias = match sent_instead {
+        Some(sent) if !archive.history.iter().any(|config| config.id == sent) => sent,
+        _ => id,
+    };
+    let mut periods = archive.timeline.iter().rev();
+    let periods_ago = periods.position(|period| period.config == id || period.config == alias);
+    let mut reception = Reception {
+        id,
+        periods_ago,
+        // Earlier releases stored no answers.
+        has_ack: periods_ago.is_some(),
+        has_nack: false,
+        stand_in: sent_instead,
+        had_no_nodes: false,
+    };
+    if let Some(answers) = archive.answers_to(id) {
+        reception.has_ack = answers.has_ack;
+        reception.has_nack = answers.is_nacked();
+        reception.had_no_nodes = answers.had_no_nodes && !answers.has_ack && !answers.has_nack;
+    }
+    reception
+}
+
+impl PlannedStep {
+    pub(crate) fn of(step: &Step) -> Self {
+        Self {
+            percent: step.share(),
+            soak: step.soak_time,
+        }
+    }
+}

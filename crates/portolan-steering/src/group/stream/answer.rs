@@ -1,0 +1,90 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::well_known::SECRET;
+use portolan_core::{DeliveryRecord, Name, References, Resource, Snapshot, TurnEnd, TypeUrl};
+
+use crate::configuration::STEERED;
+
+/// A client has answered all responses. The lists contain steered types.
+#[derive(Clone, Debug)]
+pub(crate) struct Answer {
+    /// The loaded snapshot without the updates and removals that a transition delays. The client has answered this snapshot.
+    pub(crate) permitted: Snapshot,
+    pub(crate) nacked: Vec<TypeUrl>,
+    /// The NACKed resources. For clusters and listeners, these are all of a NACKed response.
+    pub(crate) rejected: BTreeMap<TypeUrl, BTreeSet<Name>>,
+    /// The types with updates that a transition delays.
+    pub(crate) delayed: Vec<TypeUrl>,
+    /// A secret that the target of a rollout uses instead of one that worked.
+    pub(crate) replacing_secret: Option<BrokenSecret>,
+}
+
+/// A secret with which the client cannot serve.
+#[derive(Clone, Debug)]
+pub(crate) enum BrokenSecret {
+    Nacked(Name),
+    Missing(Name),
+}
+
+impl Answer {
+    /// The first type that the client NACKed in the version that it should get.
+    pub(crate) fn first_nacked(&self) -> Option<&TypeUrl> {
+        self.nacked.iter().find(|url| !self.delayed.contains(url))
+    }
+
+    /// Whether the client NACKed a resource. If the session names none of a NACKed type, each one counts.
+    pub(crate) fn rejects(&self, url: &TypeUrl, name: &str) -> bool {
+        let names = self.rejected.get(url);
+        self.nacked.contains(url) && names.is_none_or(|names| names.contains(name))
+    }
+}
+
+/// The secrets that the client has NACKed, or requests in vain.
+pub(crate) fn broken_secrets(record: &DeliveryRecord) -> Vec<BrokenSecret> {
+    let mut broken = Vec::new();
+    for rejected in &record.rejected {
+        if rejected.type_url == SECRET {
+            broken.push(BrokenSecret::Nacked(rejected.name.clone()));
+        }
+    }
+    for missing in &record.missing_secrets {
+        broken.push(BrokenSecret::Missing(missing.name.clone()));
+    }
+    broken
+}
+
+/// A broken secret to which a resource has moved since `base`. Envoy ACKs this resource, and then serves no certificate with it.
+///
+/// A resource loses nothing that worked if it only gains a secret, or if the client was `never_served` its old one. A rollback for it
+/// would let one new tenant stop all others.
+pub(crate) fn replacing_secret(
+    turn: &TurnEnd<'_>,
+    base: &Snapshot,
+    never_served: &[Name],
+    references: &dyn References,
+) -> Option<BrokenSecret> {
+    for broken in broken_secrets(turn.record?) {
+        let (BrokenSecret::Nacked(name) | BrokenSecret::Missing(name)) = broken.clone();
+        for user in turn.loaded.referrers(references, &SECRET, &name) {
+            if !STEERED.contains(user.type_url()) {
+                continue;
+            }
+            let Some(old_user) = base.lookup(user.type_url(), user.name()).present() else {
+                continue;
+            };
+            let old = secrets_of(old_user, references);
+            let new = secrets_of(user.resource(), references);
+            let has_left_served = old
+                .difference(&new)
+                .any(|left| !never_served.contains(left));
+            if has_left_served && !old.contains(&name) {
+                return Some(broken);
+            }
+        }
+    }
+    None
+}
+
+fn secrets_of(resource: &Resource, references: &dyn References) -> BTreeSet<Name> {
+    BTreeSet::from_iter(resource.facts(references).references_to(&SECRET).cloned())
+}

@@ -1,0 +1,508 @@
+//! The groups of a replica: their names, their lifetime, and the watch on the decision store.
+
+pub(crate) mod key;
+
+use std::any::Any;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Deref;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use portolan_core::internal::lock;
+use portolan_core::{GroupKey, LogLimit};
+use tokio::runtime::Handle;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::sleep;
+
+use crate::archive::Archive;
+use crate::clock::{Boot, is_step};
+use crate::coordinator::Coordinator;
+use crate::driver::Driver;
+use crate::driver::stores::{RETRY, Stores};
+use crate::fleet::Fleet;
+use crate::group::Group;
+use crate::registry::key::{fingerprint, with_suffix};
+use crate::settings::Settings;
+use crate::status::hold::{Hold, HoldCause};
+use crate::store::{Removal, StoreError};
+
+/// The least time between two listings of the store. It grows with the records, because a listing has all of them.
+const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
+/// The number of groups without nodes that keep their history.
+const MAX_ABSENT: usize = 1_000;
+/// How often the wall clock is checked for a step.
+const CLOCK_CHECK: Duration = Duration::from_secs(5);
+const HOUR: Duration = Duration::from_secs(3600);
+/// Ages of a record, in hours. A replica renews the records of its groups, and deletes others.
+const RENEWAL: u32 = 6;
+const IDLE_EXPIRY: u32 = 24;
+const EXPIRY: u32 = 30 * 24;
+
+#[derive(Debug)]
+pub(crate) struct Groups {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) runtime: Handle,
+    pub(crate) fleet: Arc<Fleet>,
+    pub(crate) coordinator: Arc<Coordinator>,
+    stores: Arc<Stores>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    entries: BTreeMap<String, Entry>,
+    /// The groups with decisions in the store; `None` until it has answered. Other groups need not wait for it.
+    listed: Option<Arc<BTreeMap<String, u64>>>,
+    /// The groups that lost their last node and kept their history, oldest first, and whether that has only one configuration.
+    absent: VecDeque<(String, bool)>,
+    tasks: JoinSet<()>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    driver: Arc<Driver>,
+    /// A restored group only has the fingerprint of its key, and not even that from an earlier release.
+    key: Option<Box<dyn Any + Send + Sync>>,
+    fingerprint: Option<u64>,
+    leases: usize,
+    _task: JoinSet<()>,
+}
+
+impl Groups {
+    pub(crate) fn start(settings: Arc<Settings>, stores: Arc<Stores>) -> Arc<Self> {
+        let fleet = Arc::new(Fleet::new(Arc::clone(&settings), Arc::clone(&stores)));
+        let groups = Arc::new(Self {
+            fleet: Arc::clone(&fleet),
+            coordinator: Arc::new(Coordinator::new(Arc::clone(&fleet))),
+            settings,
+            runtime: Handle::current(),
+            stores,
+            state: Mutex::default(),
+        });
+        let boot = Boot::read();
+        groups.restore();
+        groups.spawn_task(fleet.keep_synced());
+        let (coordinator, weak) = (Arc::clone(&groups.coordinator), Arc::downgrade(&groups));
+        groups.spawn_task(coordinator.keep_steering(move || Some(weak.upgrade()?.all())));
+        groups.spawn_task(watch(Arc::downgrade(&groups), Arc::clone(&groups.stores)));
+        groups.spawn_task(expire(Arc::downgrade(&groups)));
+        if groups.stores.disk.is_some() {
+            groups.spawn_task(follow_clock(Arc::downgrade(&groups), boot));
+        }
+        groups
+    }
+
+    /// Runs a task for as long as the groups exist.
+    pub(crate) fn spawn_task(&self, task: impl Future<Output = ()> + Send + 'static) {
+        lock(&self.state).tasks.spawn(task);
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<Driver>> {
+        Some(Arc::clone(&lock(&self.state).entries.get(name)?.driver))
+    }
+
+    /// The group of a key with this name.
+    pub(crate) fn find<K: GroupKey>(&self, name: &str, key: &K) -> Option<Arc<Driver>> {
+        Some(Arc::clone(&lock(&self.state).find(name, key)?.driver))
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Driver>> {
+        lock(&self.state)
+            .entries
+            .values()
+            .map(|entry| Arc::clone(&entry.driver))
+            .collect()
+    }
+
+    /// The problems that the start has found in the file.
+    pub(crate) fn holds_of_disk(&self) -> Vec<Hold> {
+        let mut holds = Vec::new();
+        let Some(disk) = &self.stores.disk else {
+            return holds;
+        };
+        let hold = |cause, (reason, since)| Hold {
+            group: String::new(),
+            cause,
+            reason,
+            since,
+        };
+        // A lost rollback can only concern the configurations that the source had at the start.
+        if !self.stores.has_new_config.load(Ordering::Relaxed)
+            && let Some(loss) = disk.loss()
+        {
+            holds.push(hold(HoldCause::StoreFailed, loss));
+        }
+        if let Some(damage) = disk.damage() {
+            holds.push(hold(HoldCause::StoreDamaged, damage));
+        }
+        holds
+    }
+
+    /// The group of a key with this name. Creates it if there is none.
+    pub(crate) fn lease<K: GroupKey>(self: &Arc<Self>, name: &str, key: &K) -> Lease {
+        let mut state = lock(&self.state);
+        let (unique, new) = match state.find(name, key) {
+            Some(entry) => (entry.driver.name.clone(), None),
+            None => {
+                let (unique, fingerprint) = state.vacancy(name, fingerprint(key));
+                let is_listed = |listed: &BTreeMap<_, _>| {
+                    key::names(name, Some(fingerprint))
+                        .iter()
+                        .any(|name| listed.contains_key(name))
+                };
+                let revision = state
+                    .listed
+                    .as_ref()
+                    .filter(|listed| !is_listed(listed) && self.fleet.is_read())
+                    .map(|_| 0);
+                let entry = self.spawn(
+                    &unique,
+                    Archive {
+                        key: Some(fingerprint),
+                        ..Archive::default()
+                    },
+                    revision,
+                );
+                (unique, Some(entry))
+            }
+        };
+        let entry = state
+            .entries
+            .entry(unique)
+            .or_insert_with(|| new.expect("a group that was not found is new"));
+        let (driver, is_first) = (Arc::clone(&entry.driver), entry.key.is_none());
+        if is_first {
+            entry.key = Some(Box::new(key.clone()));
+            driver.group().archive.key =
+                Some(*entry.fingerprint.get_or_insert_with(|| fingerprint(key)));
+        }
+        entry.leases += 1;
+        drop(state);
+        if is_first && driver.name != name {
+            let warning = driver.group().name_clashes(name);
+            driver.warn(warning);
+        }
+        Lease {
+            groups: Arc::clone(self),
+            driver,
+        }
+    }
+
+    fn spawn(&self, name: &str, archive: Archive, revision: Option<u64>) -> Entry {
+        let (fingerprint, wait) = (
+            archive.key,
+            self.stores.disk.as_ref().map(|disk| disk.write_wait()),
+        );
+        let group = Group::new(
+            archive,
+            revision,
+            wait.unwrap_or_default(),
+            Arc::clone(&self.fleet),
+            Arc::clone(&self.settings),
+        );
+        let driver = Arc::new(Driver::new(
+            name.to_owned(),
+            group,
+            Arc::clone(&self.settings),
+            Arc::clone(&self.stores),
+        ));
+        let (mut task, running) = (JoinSet::new(), Arc::clone(&driver));
+        let run = async move {
+            _ = tokio::join!(
+                running.keep_steering(),
+                running.keep_synced(),
+                running.keep_saved()
+            )
+        };
+        task.spawn_on(run, &self.runtime);
+        Entry {
+            driver,
+            key: None,
+            fingerprint,
+            leases: 0,
+            _task: task,
+        }
+    }
+
+    fn restore(&self) {
+        let Some(disk) = &self.stores.disk else {
+            return;
+        };
+        let archives = disk.restore().inspect_err(|error| {
+            tracing::error!(error = LogLimit::cut(error), "cannot restore any group")
+        });
+        for (group, archive) in archives.unwrap_or_default() {
+            match archive {
+                Ok(archive) => {
+                    let entry = self.spawn(&group, archive, None);
+                    lock(&self.state).entries.insert(group, entry);
+                }
+                Err(error) => {
+                    let (group, error) = (LogLimit::cut(group), LogLimit::cut(error));
+                    tracing::error!(
+                        group,
+                        error,
+                        "cannot restore the group; it waits for the source"
+                    )
+                }
+            }
+        }
+        let groups = self.all().len();
+        tracing::info!(
+            groups,
+            "restored snapshots from the disk; new clients get them until the source provides a model"
+        );
+    }
+
+    /// Notes a group that only remains for its history, and deletes the oldest such group above the limit.
+    ///
+    /// Groups with one configuration go first. A client can create a group, but only a change of the model gives it a second one.
+    pub(crate) fn note_absent(&self, name: &str, is_unchanged: bool) {
+        let oldest = {
+            let absent = &mut lock(&self.state).absent;
+            absent.retain(|(other, _)| other != name);
+            absent.push_back((name.to_owned(), is_unchanged));
+            let first = absent.iter().position(|(_, is_unchanged)| *is_unchanged);
+            (absent.len() > MAX_ABSENT).then(|| absent.remove(first.unwrap_or_default()))
+        };
+        if let Some(driver) = oldest.flatten().and_then(|(name, _)| self.get(&name)) {
+            driver.clear_if(Removal::Unused, Group::is_only_history);
+            lock(&self.state).remove_if_unused(&driver.name);
+        }
+    }
+
+    /// Stores that the groups with nodes are in use. After a crash, the next process would not know that.
+    fn renew_uses(&self) {
+        for driver in self.all() {
+            let mut group = driver.group();
+            if !group.streams.is_empty() && group.note_use() {
+                driver.wake();
+            }
+        }
+    }
+
+    /// Deletes restored groups that no node uses, unless the model source is still unreachable.
+    fn expire_restored(&self) {
+        let (live, restored): (Vec<_>, Vec<_>) = self
+            .all()
+            .into_iter()
+            .partition(|driver| driver.group().is_live());
+        for driver in restored.iter().filter(|_| !live.is_empty()) {
+            driver.clear_if(Removal::Unused, |group| {
+                group.is_restored() && group.streams.is_empty() && !group.stays_parked()
+            });
+            lock(&self.state).remove_if_unused(&driver.name);
+        }
+    }
+
+    async fn expire_records(&self) -> Result<(), StoreError> {
+        let records = &self.stores.records;
+        for name in records.list().await?.1.keys() {
+            let (revision @ 1.., Ok(mut record)) = records.read(name).await? else {
+                continue;
+            };
+            let now = self.settings.clock.time();
+            let age = now.duration_since(record.written).unwrap_or_default();
+            let is_idle = record.decisions.is_idle() && record.decisions.denied.is_empty();
+            // A record and its group can differ in the suffix of their names.
+            let groups = key::names(name, record.key);
+            let is_used = groups
+                .iter()
+                .filter_map(|group| self.get(group))
+                // A small group among many lets its idle record expire, and needs no writes from then on.
+                .any(|driver| {
+                    driver.has_record(name) && (!is_idle || driver.group().wants_record())
+                });
+            if is_used && age >= HOUR * RENEWAL {
+                record.written = now;
+                records.write(name, revision, &mut record, None).await?;
+            } else if age >= HOUR * if is_idle { IDLE_EXPIRY } else { EXPIRY } {
+                records.delete(name, revision).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    fn find<K: GroupKey>(&self, name: &str, key: &K) -> Option<&Entry> {
+        let is_own = |entry: &&Entry| match &entry.key {
+            Some(other) => other.downcast_ref() == Some(key),
+            None => entry
+                .fingerprint
+                .map_or(entry.driver.name == name, |stored| {
+                    stored == fingerprint(key)
+                }),
+        };
+        self.entries.get(name).filter(is_own).or_else(|| {
+            let prefix = format!("{name}#");
+            let suffixed = self
+                .entries
+                .range(prefix.clone()..)
+                .take_while(|(other, _)| other.starts_with(&prefix));
+            let mut suffixed = suffixed.map(|(_, entry)| entry).peekable();
+            suffixed.peek()?;
+            self.entries
+                .get(&with_suffix(name, fingerprint(key)))
+                .filter(is_own)
+                .or_else(|| suffixed.find(is_own))
+        })
+    }
+
+    /// A name and a fingerprint for a new key. Unequal keys can even have equal fingerprints.
+    fn vacancy(&self, name: &str, mut fingerprint: u64) -> (String, u64) {
+        let first = self.entries.get(name);
+        while first.is_some_and(|first| first.fingerprint == Some(fingerprint))
+            || self.entries.contains_key(&with_suffix(name, fingerprint))
+        {
+            fingerprint = fingerprint.wrapping_add(1);
+        }
+        (
+            first.map_or_else(|| name.to_owned(), |_| with_suffix(name, fingerprint)),
+            fingerprint,
+        )
+    }
+
+    fn remove_if_unused(&mut self, name: &str) {
+        if self
+            .entries
+            .get(name)
+            .is_some_and(|entry| entry.leases == 0 && entry.driver.group().newest_model().is_none())
+        {
+            self.entries.remove(name);
+        }
+    }
+}
+
+/// Notifies the groups whose records changed.
+async fn watch(groups: Weak<Groups>, stores: Arc<Stores>) {
+    let mut last = 0;
+    loop {
+        let listing = stores
+            .records
+            .list()
+            .await
+            .ok()
+            .map(|(revision, listed)| (revision, Arc::new(listed)));
+        if let Some(groups) = groups.upgrade() {
+            // A store whose revision went back has other content under the same revisions.
+            let current = listing
+                .as_ref()
+                .filter(|(revision, _)| std::mem::replace(&mut last, *revision) <= *revision);
+            // After an error, each group reads its record, and reports the error in its status.
+            lock(&groups.state).listed = current.map(|(_, listed)| Arc::clone(listed));
+            for driver in groups.all() {
+                if current.is_none_or(|(_, listed)| driver.is_behind(listed)) {
+                    driver.expect_record();
+                }
+            }
+        }
+        match listing {
+            Some((revision, listed)) if stores.records.changed(revision).await.is_ok() => {
+                sleep(PAUSE.max(PAUSE_PER_RECORD * listed.len() as u32)).await
+            }
+            _ => sleep(RETRY).await,
+        }
+    }
+}
+
+/// Lets idle groups store their corrected times after a step of the wall clock. After a reboot, the length of the step is unknown.
+async fn follow_clock(groups: Weak<Groups>, mut known: Boot) {
+    loop {
+        sleep(CLOCK_CHECK).await;
+        let present = Boot::read();
+        if !is_step(known.time, present.time) {
+            continue;
+        }
+        known = present;
+        let Some(groups) = groups.upgrade() else {
+            return;
+        };
+        // Each pass of a driver follows the clock, and saves a changed archive.
+        for driver in groups.all() {
+            driver.wake();
+        }
+    }
+}
+
+async fn expire(groups: Weak<Groups>) {
+    loop {
+        sleep(HOUR).await;
+        let Some(groups) = groups.upgrade() else {
+            return;
+        };
+        if let Err(error) = groups.expire_records().await {
+            tracing::warn!(
+                error = LogLimit::cut(error),
+                "cannot renew or delete old decisions"
+            );
+        }
+        spawn_blocking(move || {
+            groups.renew_uses();
+            groups.expire_restored();
+        });
+    }
+}
+
+/// Keeps a group in memory although it has no model.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    groups: Arc<Groups>,
+    driver: Arc<Driver>,
+}
+
+impl Deref for Lease {
+    type Target = Driver;
+
+    fn deref(&self) -> &Driver {
+        &self.driver
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let mut state = lock(&self.groups.state);
+        if let Some(entry) = state.entries.get_mut(&self.name) {
+            entry.leases -= 1;
+        }
+        state.remove_if_unused(&self.name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_cache::SnapshotCache;
+    use portolan_core::node_hash::Constant;
+    use portolan_core::{Snapshot, SnapshotWriter};
+
+    use super::*;
+    use crate::Steering;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_group_follows_a_step_of_the_wall_clock() {
+        let key = "edge".to_owned();
+        let (writer, reader) = SnapshotCache::new(Constant::new(key.clone())).split();
+        let cache = Steering::builder().start(writer, reader);
+        let _ = cache.set(&key, Snapshot::empty());
+        sleep(HOUR / 2).await;
+        let groups = &cache.steering().groups;
+        let driver = groups.get(&key).unwrap();
+        let since = || driver.group().archive.model().unwrap().since;
+        let right = since();
+
+        // Gives the archive the times of a clock that was an hour slow.
+        let mut slow = Boot::read();
+        slow.time -= HOUR;
+        driver.group().archive.follow_clock(slow);
+        driver.group().is_unsaved = false;
+        sleep(CLOCK_CHECK * 2).await;
+        assert!(is_step(since(), right));
+
+        groups.spawn_task(follow_clock(Arc::downgrade(groups), slow));
+        sleep(CLOCK_CHECK * 2).await;
+        assert!(!is_step(since(), right));
+        assert!(driver.group().is_unsaved);
+    }
+}

@@ -1,0 +1,97 @@
+//! The metrics have no label for the group, because clients can choose their groups.
+
+use std::collections::BTreeSet;
+use std::sync::Weak;
+use std::time::{Duration, SystemTime};
+
+use portolan_core::recording::{describe_counter, describe_gauge, gauge};
+
+use super::event::DECISIONS;
+use super::hold::{Hold, HoldCause};
+use crate::commands::Steering;
+use crate::registry::Groups;
+
+const GROUPS: &str = "portolan_steering_groups";
+const HOLDS: &str = "portolan_steering_holds";
+const HOLD_AGE: &str = "portolan_steering_hold_age_seconds";
+const ROLLOUTS: &str = "portolan_steering_rollouts";
+const QUARANTINED: &str = "portolan_steering_quarantined";
+
+const STATES: [(&str, HoldCause); 3] = [
+    ("rolled_back", HoldCause::Rollback),
+    ("restored", HoldCause::Restored),
+    ("store_error", HoldCause::StoreFailed),
+];
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Updates the gauges.
+pub(crate) async fn record(groups: Weak<Groups>) {
+    describe_counter!(DECISIONS, "Decisions that this replica stored");
+    describe_gauge!(
+        GROUPS,
+        "Groups that are rolled back, restored from the disk, or affected by an error of a store"
+    );
+    describe_gauge!(ROLLOUTS, "Rollouts in progress, by step");
+    describe_gauge!(QUARANTINED, "Quarantined resources and virtual hosts");
+    describe_gauge!(HOLDS, "Groups with a hold, by its cause");
+    describe_gauge!(HOLD_AGE, "The age of the oldest hold, by its cause");
+    while let Some(groups) = groups.upgrade() {
+        let now = groups.settings.clock.time();
+        let mut steps = vec![0; groups.settings.steps()];
+        let steering = Steering::new(groups);
+        let holds = steering.holds();
+        record_holds(&holds, now);
+        let view = steering.groups.fleet.view();
+        let own = groups_with(&holds, HoldCause::Rollout)
+            .into_iter()
+            .filter_map(|name| {
+                let driver = steering.groups.get(name)?;
+                let group = driver.group();
+                Some(
+                    group
+                        .decisions()
+                        .rollout()
+                        .filter(|_| !group.shares_rollout(&view))?
+                        .step
+                        + 1,
+                )
+            });
+        let shared = steering.fleet_status().rollouts.into_iter();
+        for step in own.chain(shared.filter(|it| it.failure.is_none()).map(|it| it.step)) {
+            if let Some(rollouts) = steps.get_mut(step - 1) {
+                *rollouts += 1_u32;
+            }
+        }
+        for (state, cause) in STATES {
+            gauge!(GROUPS, "state" => state).set(groups_with(&holds, cause).len() as f64);
+        }
+        let quarantined = holds
+            .iter()
+            .filter(|hold| hold.cause == HoldCause::Quarantine);
+        gauge!(QUARANTINED).set(quarantined.count() as f64);
+        for (step, rollouts) in (1_usize..).zip(steps) {
+            gauge!(ROLLOUTS, "step" => step.to_string()).set(rollouts);
+        }
+        drop(steering);
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn record_holds(holds: &[Hold], now: SystemTime) {
+    for cause in HoldCause::ALL {
+        let since = holds
+            .iter()
+            .filter(|hold| hold.cause == *cause)
+            .map(|hold| hold.since)
+            .min();
+        let age = since.and_then(|since| now.duration_since(since).ok());
+        gauge!(HOLDS, "cause" => cause.name()).set(groups_with(holds, *cause).len() as f64);
+        gauge!(HOLD_AGE, "cause" => cause.name()).set(age.unwrap_or_default());
+    }
+}
+
+fn groups_with(holds: &[Hold], cause: HoldCause) -> BTreeSet<&str> {
+    let holds = holds.iter().filter(|hold| hold.cause == cause);
+    holds.map(|hold| hold.group.as_str()).collect()
+}
