@@ -229,76 +229,57 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod causes;
-mod change;
-mod config;
-mod confirm_deletion;
 #[cfg_attr(feature = "consistency", path = "consistency/on.rs")]
 #[cfg_attr(not(feature = "consistency"), path = "consistency/off.rs")]
 mod consistency;
 mod debounce;
-mod deletion_id;
+mod deletion_guard;
 mod delivery_tracker;
-mod difference;
 mod endpoint_list;
-mod endpoint_loss;
-mod flushes;
 mod gate;
 mod group_watch;
-mod malformed;
-mod mass_deletion;
-mod member_loss;
 mod model_source;
-mod no_such_group;
 mod past_denial;
-mod pending_changes;
-mod publish_error;
 mod publish_loop;
 mod publisher;
-mod reader_of_references;
-mod repair;
 mod report;
-mod revision;
 mod schedule;
 mod stages;
 mod status;
 pub mod tracked;
 mod translator;
 mod validate;
-mod wait_result;
 
-pub use change::Change;
-pub use confirm_deletion::ConfirmError;
 #[cfg(feature = "consistency")]
 pub use consistency::Inconsistent;
 pub use debounce::DebounceConfig;
-pub use deletion_id::DeletionId;
+#[doc(hidden)]
+pub use deletion_guard::Protection;
+pub use deletion_guard::confirm::{ConfirmError, DeletionId};
+pub use deletion_guard::endpoint_loss::EndpointLoss;
+pub use deletion_guard::{Loss, MassDeletion, MassDeletionGuard};
 pub use delivery_tracker::DeliveryTracker;
 pub use delivery_tracker::{NodeOutcome, Rejection, WaitScope};
-pub use difference::{Names, TypeDiff};
-pub use endpoint_loss::EndpointLoss;
-pub use gate::{Gate, GateError, Proposal};
+pub use gate::{Gate, GateError, Proposal, Repair, Repairs};
 /// *For implementers* who connect a cache to the publish loop themselves.
 pub use group_watch::{GroupWatch, WatchedGroups};
-pub use malformed::MalformedResource;
-#[doc(hidden)]
-pub use mass_deletion::Protection;
-pub use mass_deletion::{Loss, MassDeletion, MassDeletionGuard};
 #[doc(hidden)]
 pub use model_source::PartlyInvalid;
 pub use model_source::{Feed, Follower, ModelSource, Polled, ReadError, SourceState, SourceStatus};
-pub use no_such_group::NoSuchGroup;
 pub use past_denial::PastDenial;
-pub use publish_error::{Closed, PublishError};
 /// *For implementers* who run the publish loop without a `ControlPlane`.
 pub use publish_loop::PublishLoop;
 pub use publish_loop::PublishLoopBuilder;
 pub use publisher::Publisher;
-pub use repair::{Repair, Repairs};
+pub use publisher::change::{Change, Revision};
+pub use publisher::error::{Closed, PublishError};
+pub use publisher::wait_result::{
+    GroupRollout, GroupWaitReport, Publishing, Rollout, WaitError, WaitReport,
+};
+pub use report::difference::{Names, TypeDiff};
 pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage, StageTimes};
-pub use revision::Revision;
+pub use stages::malformed::MalformedResource;
 pub use status::{Cause, Problem, PublishStatus};
 #[doc(hidden)]
 pub use translator::Withheld;
-pub use translator::{BoxError, IncrementalTranslator, Translator};
-pub use wait_result::{GroupRollout, GroupWaitReport, Publishing, Rollout, WaitError, WaitReport};
+pub use translator::{BoxError, IncrementalTranslator, NoSuchGroup, Translator};

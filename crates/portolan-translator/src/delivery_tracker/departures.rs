@@ -16,7 +16,7 @@ const MEMORY: Duration = Duration::from_secs(600);
 const MAX_NODES: usize = 10_000;
 
 #[derive(Debug)]
-pub(super) struct Departures<G> {
+pub(crate) struct Departures<G> {
     /// By a rising number, so oldest first.
     all: BTreeMap<u64, Departure<G>>,
     /// The number of the departure of each node.
@@ -34,7 +34,7 @@ struct Departure<G> {
 }
 
 impl<G: GroupKey> Departures<G> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             all: BTreeMap::new(),
             by_node: HashMap::new(),
@@ -44,7 +44,7 @@ impl<G: GroupKey> Departures<G> {
     }
 
     /// The last stream of a node in this group has ended.
-    pub(super) fn left(&mut self, group: &G, stream: StreamState, now: Instant) {
+    pub(crate) fn left(&mut self, group: &G, stream: StreamState, now: Instant) {
         let node = Arc::clone(stream.node());
         // The node may have left another group before. Only its last departure counts.
         self.reconnected(&node);
@@ -63,14 +63,14 @@ impl<G: GroupKey> Departures<G> {
     }
 
     /// A node has opened a stream, in any group.
-    pub(super) fn reconnected(&mut self, node: &str) {
+    pub(crate) fn reconnected(&mut self, node: &str) {
         if let Some(&number) = self.by_node.get(node) {
             self.remove(number);
         }
     }
 
     /// The last stream of each node that has left this group.
-    pub(super) fn of_group(&mut self, group: &G, now: Instant) -> Vec<Arc<StreamState>> {
+    pub(crate) fn of_group(&mut self, group: &G, now: Instant) -> Vec<Arc<StreamState>> {
         self.expire(now);
         let Some(streams) = self.by_group.get(group) else {
             return Vec::new();

@@ -3,24 +3,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::{DeliveryRecord, Generation, Settlement, Standing, TurnEnd, TypeUrl, ViewId};
+use dashmap::DashMap;
+use dashmap::mapref::one::{Ref, RefMut};
+use portolan_core::{
+    DeliveryRecord, Generation, GroupKey, Settlement, Standing, TurnEnd, TypeUrl, ViewId,
+};
 
-use super::group_waits::{GroupWaits, PendingGroups};
-use super::outcome::{NodeOutcome, Rejection};
+use super::reply::subject::{Evidence, Subject};
 use super::reply::{Reply, StreamState};
 use super::streams::Streams;
-use super::subject::{Evidence, Subject};
+use super::wait::group_waits::{GroupWaits, PendingGroups};
+use super::wait::outcome::{NodeOutcome, Rejection};
 use crate::tracked::PartStatus;
 
 #[derive(Debug, Default)]
-pub(super) struct Group {
+pub(crate) struct Group {
     streams: Streams,
     waits: GroupWaits,
 }
 
 /// The parts whose status a watch must compute again after an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Recheck {
+pub(crate) enum Recheck {
     /// The event is mere progress, so it cannot change a status that all nodes have ACKed.
     #[default]
     UnackedParts,
@@ -28,29 +32,29 @@ pub(super) enum Recheck {
 }
 
 impl Group {
-    pub(super) fn opened(&mut self, id: ViewId, node: &str) {
+    pub(crate) fn opened(&mut self, id: ViewId, node: &str) {
         self.streams.open(id, node);
     }
 
-    pub(super) fn set_cache_entry(&mut self, id: ViewId, entry: Arc<dyn Standing>) {
+    pub(crate) fn set_cache_entry(&mut self, id: ViewId, entry: Arc<dyn Standing>) {
         if let Some(stream) = self.streams.get_mut(id) {
             stream.state.set_cache_entry(entry);
         }
     }
 
-    pub(super) fn acked(&mut self, id: ViewId, type_url: &TypeUrl) {
+    pub(crate) fn acked(&mut self, id: ViewId, type_url: &TypeUrl) {
         if let Some(stream) = self.streams.get_mut(id) {
             stream.acked(type_url);
         }
     }
 
-    pub(super) fn nacked(&mut self, id: ViewId, rejection: Rejection, generation: Generation) {
+    pub(crate) fn nacked(&mut self, id: ViewId, rejection: Rejection, generation: Generation) {
         if let Some(stream) = self.streams.get_mut(id) {
             stream.nacked(rejection, generation);
         }
     }
 
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &mut self,
         id: ViewId,
         generation: Generation,
@@ -68,7 +72,7 @@ impl Group {
         }
     }
 
-    pub(super) fn settled(&mut self, id: ViewId, settlement: Settlement) -> Recheck {
+    pub(crate) fn settled(&mut self, id: ViewId, settlement: Settlement) -> Recheck {
         let Some(stream) = self.streams.get_mut(id) else {
             return Recheck::UnackedParts;
         };
@@ -83,7 +87,7 @@ impl Group {
     }
 
     /// Returns the state of the stream if it was the last one of its node.
-    pub(super) fn closed(&mut self, id: ViewId) -> Option<StreamState> {
+    pub(crate) fn closed(&mut self, id: ViewId) -> Option<StreamState> {
         let mut state = self.streams.remove(id)?;
         self.waits.stream_closed(id, state.node(), &self.streams);
         if self.streams.has_node(state.node()) {
@@ -94,7 +98,7 @@ impl Group {
     }
 
     /// Adds the connected nodes to the status of a part. `subjects` is `None` if the group has not published all its results.
-    pub(super) fn count(
+    pub(crate) fn count(
         &self,
         subjects: Option<&[Subject<'_>]>,
         evidence: &dyn Evidence,
@@ -126,12 +130,12 @@ impl Group {
         }
     }
 
-    pub(super) fn has_node(&self, node: &str) -> bool {
+    pub(crate) fn has_node(&self, node: &str) -> bool {
         self.streams.has_node(node)
     }
 
     /// Starts a wait for the connected nodes, or for those with the given ids. Returns whether there are any.
-    pub(super) fn begin_wait(
+    pub(crate) fn begin_wait(
         &mut self,
         number: u64,
         node_ids: Option<&BTreeSet<String>>,
@@ -140,24 +144,82 @@ impl Group {
         self.waits.begin(number, node_ids, pending, &self.streams)
     }
 
-    pub(super) fn set_target(&mut self, number: u64, target: Generation) {
+    pub(crate) fn set_target(&mut self, number: u64, target: Generation) {
         self.waits.set_target(number, target, &self.streams);
     }
 
-    pub(super) fn announced(&mut self, through: Generation) {
+    pub(crate) fn announced(&mut self, through: Generation) {
         self.waits.announced(through, &self.streams);
     }
 
-    pub(super) fn end_wait(&mut self, number: u64) -> BTreeMap<Arc<str>, NodeOutcome> {
+    pub(crate) fn end_wait(&mut self, number: u64) -> BTreeMap<Arc<str>, NodeOutcome> {
         self.waits.end(number, &self.streams)
     }
 
-    pub(super) fn take_complete(&mut self) -> Vec<Arc<PendingGroups>> {
+    pub(crate) fn take_complete(&mut self) -> Vec<Arc<PendingGroups>> {
         self.waits.take_complete()
     }
 
     /// Whether the group has neither streams nor waits.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.streams.is_empty() && self.waits.is_empty()
+    }
+}
+
+/// The groups that have streams or waits, each behind a lock.
+pub(crate) struct GroupMap<G>(DashMap<G, Group>);
+
+impl<G: GroupKey> GroupMap<G> {
+    pub(crate) fn new() -> Self {
+        Self(DashMap::new())
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn get(&self, name: &G) -> Option<Ref<'_, G, Group>> {
+        self.0.get(name)
+    }
+
+    pub(crate) fn get_or_insert(&self, name: &G) -> RefMut<'_, G, Group> {
+        self.0.entry(name.clone()).or_default()
+    }
+
+    /// Visits the existing groups with these names, or all groups.
+    pub(crate) fn for_each_of(
+        &self,
+        names: Option<&BTreeSet<G>>,
+        mut visit: impl FnMut(&G, &mut Group),
+    ) {
+        let Some(names) = names else {
+            for mut entry in self.0.iter_mut() {
+                let (name, group) = entry.pair_mut();
+                visit(name, group);
+            }
+            return;
+        };
+        for name in names {
+            if let Some(mut group) = self.0.get_mut(name) {
+                visit(name, &mut group);
+            }
+        }
+    }
+
+    /// Changes the state of a group, deletes the group if it is empty, and notifies the waits that are complete. Returns the
+    /// default if the group does not exist.
+    pub(crate) fn edit<T: Default>(&self, name: &G, edit: impl FnOnce(&mut Group) -> T) -> T {
+        let Some(mut group) = self.0.get_mut(name) else {
+            return T::default();
+        };
+        let result = edit(&mut group);
+        let complete = group.take_complete();
+        // `remove_if` takes the same lock. A stream can open in between, so it must check the group again.
+        drop(group);
+        drop(self.0.remove_if(name, |_, group| group.is_empty()));
+        for pending in complete {
+            pending.complete_group();
+        }
+        result
     }
 }

@@ -36,21 +36,11 @@
 //! | `nacks.rs` | the fallback for a source without records |
 //! | `departures.rs` | the nodes that have disconnected lately |
 
-mod answered;
-mod answers;
 mod departures;
 mod group;
-mod group_map;
-mod group_waits;
-mod latest_nacks;
-mod nacks;
-mod outcome;
 mod progress;
-mod rejected;
 mod reply;
-mod scope;
 mod streams;
-mod subject;
 #[cfg(test)]
 mod tests;
 mod wait;
@@ -71,13 +61,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use self::departures::Departures;
-use self::group::Recheck;
-use self::group_map::GroupMap;
-pub use self::outcome::{NodeOutcome, Rejection};
+use self::group::{GroupMap, Recheck};
 use self::reply::Reply;
-pub use self::scope::WaitScope;
-pub(crate) use self::subject::{Culprit, Evidence, Place, Subject, Window};
+pub(crate) use self::reply::subject::{Culprit, Evidence, Place, Subject, Window};
 pub(crate) use self::wait::Wait;
+pub use self::wait::outcome::{NodeOutcome, Rejection};
+pub use self::wait::scope::WaitScope;
 use crate::tracked::PartStatus;
 
 /// *For implementers:* Tracks the publication that each stream of each group has settled on, so that

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use portolan_core::{Generation, Settlement, Standing};
 
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The last settlement that the stream has reported.
     last: Option<Settlement>,
     /// The cache's entry of the stream. `None` if the cache wakes the stream for each publication.
@@ -16,26 +16,26 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn set_cache_entry(&mut self, entry: Arc<dyn Standing>) {
+    pub(crate) fn set_cache_entry(&mut self, entry: Arc<dyn Standing>) {
         self.cache_entry = Some(entry);
     }
 
-    pub(super) fn settled(&mut self, settlement: Settlement) {
+    pub(crate) fn settled(&mut self, settlement: Settlement) {
         self.last = Some(settlement);
     }
 
     /// The publication of the last reported settlement.
-    pub(super) fn last_generation(&self) -> Option<Generation> {
+    pub(crate) fn last_generation(&self) -> Option<Generation> {
         self.last.map(Settlement::generation)
     }
 
     /// Whether the client rejected a resource at its last settlement.
-    pub(super) fn is_rejecting(&self) -> bool {
+    pub(crate) fn is_rejecting(&self) -> bool {
         self.last.is_some_and(Settlement::is_rejecting)
     }
 
     /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
-    pub(super) fn settled_on(&self, target: Generation) -> Option<Settlement> {
+    pub(crate) fn settled_on(&self, target: Generation) -> Option<Settlement> {
         let last = self.last?;
         if last.generation() >= target {
             return Some(last);
@@ -58,7 +58,7 @@ impl Progress {
     }
 
     /// Extends the last settlement by the publications that did not affect the closed stream, and frees the reference to the cache.
-    pub(super) fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         if let Some(last) = self.last
             && let Some(unaffected_through) = self.unaffected_through()
         {

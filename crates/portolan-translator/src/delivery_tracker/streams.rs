@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, Settlement, TypeUrl, ViewId};
 
-use super::latest_nacks::LatestNacks;
-use super::outcome::{NodeOutcome, Rejection};
 use super::reply::StreamState;
+use super::wait::latest_nacks::LatestNacks;
+use super::wait::outcome::{NodeOutcome, Rejection};
 
 #[derive(Debug, Default)]
-pub(super) struct Streams {
+pub(crate) struct Streams {
     by_id: BTreeMap<ViewId, Stream>,
     /// A node without streams has no entry.
     by_node: BTreeMap<Arc<str>, Vec<ViewId>>,
 }
 
 impl Streams {
-    pub(super) fn open(&mut self, id: ViewId, node: &str) {
+    pub(crate) fn open(&mut self, id: ViewId, node: &str) {
         // The streams of a node share one copy of its id.
         let node = match self.by_node.get_key_value(node) {
             Some((known, _)) => Arc::clone(known),
@@ -31,7 +31,7 @@ impl Streams {
         self.by_id.insert(id, stream);
     }
 
-    pub(super) fn remove(&mut self, id: ViewId) -> Option<StreamState> {
+    pub(crate) fn remove(&mut self, id: ViewId) -> Option<StreamState> {
         let state = self.by_id.remove(&id)?.state;
         if let Some(ids) = self.by_node.get_mut(state.node()) {
             ids.retain(|open| *open != id);
@@ -42,53 +42,53 @@ impl Streams {
         Some(state)
     }
 
-    pub(super) fn get(&self, id: ViewId) -> Option<&Stream> {
+    pub(crate) fn get(&self, id: ViewId) -> Option<&Stream> {
         self.by_id.get(&id)
     }
 
-    pub(super) fn get_mut(&mut self, id: ViewId) -> Option<&mut Stream> {
+    pub(crate) fn get_mut(&mut self, id: ViewId) -> Option<&mut Stream> {
         self.by_id.get_mut(&id)
     }
 
     /// The connected nodes, each with its streams.
-    pub(super) fn nodes(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Vec<ViewId>)> {
+    pub(crate) fn nodes(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Vec<ViewId>)> {
         self.by_node.iter()
     }
 
     /// The streams of a node. `None` if it is not connected.
-    pub(super) fn of_node(&self, node: &str) -> Option<&[ViewId]> {
+    pub(crate) fn of_node(&self, node: &str) -> Option<&[ViewId]> {
         self.by_node.get(node).map(Vec::as_slice)
     }
 
-    pub(super) fn has_node(&self, node: &str) -> bool {
+    pub(crate) fn has_node(&self, node: &str) -> bool {
         self.by_node.contains_key(node)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Stream {
+pub(crate) struct Stream {
     /// This outlives the stream, for the status of parts.
-    pub(super) state: StreamState,
+    pub(crate) state: StreamState,
     /// Only waits need these, and only while the stream is open.
     latest_nacks: LatestNacks,
 }
 
 impl Stream {
-    pub(super) fn acked(&mut self, type_url: &TypeUrl) {
+    pub(crate) fn acked(&mut self, type_url: &TypeUrl) {
         self.state.acked(type_url);
         self.latest_nacks.acked(type_url);
     }
 
-    pub(super) fn nacked(&mut self, rejection: Rejection, generation: Generation) {
+    pub(crate) fn nacked(&mut self, rejection: Rejection, generation: Generation) {
         self.state.nacked(rejection.clone(), generation);
         self.latest_nacks.nacked(rejection);
     }
 
-    pub(super) fn settled(&mut self, settlement: Settlement) {
+    pub(crate) fn settled(&mut self, settlement: Settlement) {
         self.state.settled(settlement);
         if !settlement.is_rejecting() {
             self.latest_nacks.clear();
@@ -96,7 +96,7 @@ impl Stream {
     }
 
     /// The outcome of a publication. `None` until the stream has settled on it or on a newer one.
-    pub(super) fn outcome(&self, target: Generation) -> Option<NodeOutcome> {
+    pub(crate) fn outcome(&self, target: Generation) -> Option<NodeOutcome> {
         let settlement = self.state.progress().settled_on(target)?;
         let mut rejections = Vec::new();
         if settlement.is_rejecting() {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::read_requests::ReadRequests;
 use super::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
-use crate::causes::with_causes;
+use crate::report::error_text::with_causes;
 
 /// Receives the models of a [`ModelSource`](crate::ModelSource).
 pub struct Feed<M> {

@@ -12,10 +12,11 @@ use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Name, Reference, References, Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_references::pieces::Pieces;
 
-use crate::difference::Difference;
+use crate::deletion_guard::endpoint_loss;
 use crate::endpoint_list::ENDPOINT_LIST;
-use crate::endpoint_loss;
-use crate::{Names, Proposal, TypeDiff, malformed};
+use crate::report::difference::Difference;
+use crate::stages::malformed;
+use crate::{Names, Proposal, TypeDiff};
 
 /// The endpoints and secrets that a group took from a denied snapshot.
 ///

@@ -6,10 +6,10 @@ use portolan_core::{GroupKey, References, SnapshotWriter};
 use tokio::sync::watch;
 
 use super::PublishLoop;
-use crate::config::Config;
+use super::config::Config;
+use super::reader_of_references::ReaderOfReferences;
 use crate::consistency::Consistency;
 use crate::publisher::{Inbox, LastReports};
-use crate::reader_of_references::ReaderOfReferences;
 use crate::stages::Stages;
 use crate::status::Board;
 use crate::translator::{BoxedIncremental, BoxedTranslator};

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use portolan_core::GroupKey;
 
-use crate::config::Config;
+use super::config::Config;
 use crate::schedule::{Assignment, Job, Schedule};
 use crate::stages::{StagesResult, TranslationProgress};
 
@@ -261,7 +261,7 @@ fn remove<G>(jobs: &mut Vec<Running<G>>, id: JobId) -> Option<Running<G>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pending_changes::PendingChanges;
+    use crate::publisher::pending_changes::PendingChanges;
     use crate::{Change, Revision};
 
     const NOW: Duration = Duration::ZERO;

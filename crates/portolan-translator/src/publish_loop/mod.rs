@@ -14,9 +14,11 @@
 
 mod builder;
 mod conclude;
+pub(crate) mod config;
 mod jobs;
 mod log;
 mod parts;
+pub(crate) mod reader_of_references;
 mod workers;
 
 use std::collections::BTreeSet;
@@ -33,10 +35,10 @@ pub use self::builder::PublishLoopBuilder;
 use self::jobs::{Ended, Jobs};
 use self::log::ReportLog;
 use self::workers::Workers;
-use crate::config::Config;
 use crate::debounce::{Debounce, Lane};
-use crate::flushes::Flushes;
 use crate::group_watch::GroupChange;
+use crate::publish_loop::config::Config;
+use crate::publisher::flushes::Flushes;
 use crate::publisher::{Inbox, LastReports};
 use crate::stages::Stages;
 use crate::status::Board;

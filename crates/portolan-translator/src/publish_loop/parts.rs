@@ -3,7 +3,7 @@
 use portolan_core::GroupKey;
 
 use super::Running;
-use crate::pending_changes::PendingChanges;
+use crate::publisher::pending_changes::PendingChanges;
 use crate::tracked::Assembly;
 use crate::{Outcome, PublishReport, Revision};
 

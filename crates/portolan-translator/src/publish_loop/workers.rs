@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::Instant;
 
+use super::config::Config;
 use super::jobs::{End, Ended, Input, Jobs};
-use crate::config::Config;
 use crate::stages::Stages;
 
 /// The loop's handle of its workers. If it is dropped, each worker ends after its present job.

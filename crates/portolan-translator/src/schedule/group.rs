@@ -5,7 +5,7 @@ use super::queue::{Class, Place, Queue, Turn};
 use super::{Assignment, DeletionGuard, Ending, Publication, Work};
 use crate::Revision;
 use crate::debounce::Lane;
-use crate::pending_changes::{Detail, Revisions};
+use crate::publisher::pending_changes::{Detail, Revisions};
 
 /// The schedule's state of a group.
 #[derive(Debug)]

@@ -32,7 +32,7 @@ use self::group::{Group, Leaving, State};
 use self::queue::{Class, Queue, Turn};
 use self::retries::Retries;
 use crate::Revision;
-use crate::pending_changes::{PendingChanges, Revisions};
+use crate::publisher::pending_changes::{PendingChanges, Revisions};
 
 /// The translated groups, and the order of their jobs.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use portolan_core::internal::catch_panic;
 use portolan_core::{GroupKey, Snapshot};
 
-use super::Stages;
+use super::{Stages, malformed};
 use crate::consistency::{self, Consistency, Findings};
 use crate::past_denial::{Selection, Shrinking};
 use crate::schedule::DeletionGuard;
-use crate::{DeletionId, GateError, PastDenial, Proposal, malformed};
+use crate::{DeletionId, GateError, PastDenial, Proposal};
 
 /// How often the checks may reject single resources of a selection. A report lists only its first findings.
 const MAX_ROUNDS: usize = 4;

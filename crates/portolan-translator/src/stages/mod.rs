@@ -1,6 +1,7 @@
 //! The stages from a model to a snapshot that may be published. They run on a thread of the blocking pool.
 
 mod gates;
+pub(crate) mod malformed;
 mod parts;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 pub(crate) use self::gates::Denied;
 use crate::consistency::{Consistency, Findings};
 use crate::gate::run_repairs;
-use crate::reader_of_references::ReaderOfReferences;
+use crate::publish_loop::reader_of_references::ReaderOfReferences;
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
 use crate::tracked::{Assembly, Tracking};
 use crate::translator::{BoxedIncremental, BoxedTranslator};

@@ -4,10 +4,10 @@ use portolan_core::{GroupKey, References, Snapshot};
 
 use tokio::time::Instant;
 
-use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
+use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress, malformed};
 use crate::schedule::{Assignment, DeletionGuard};
 use crate::tracked::{Assembly, Keep, Objection, PartError, Tracking};
-use crate::{Extent, MalformedResource, NoSuchGroup, Proposal, consistency, malformed};
+use crate::{Extent, MalformedResource, NoSuchGroup, Proposal, consistency};
 
 /// How often the checks may deny further pieces. A report lists only its first findings, and a held piece can cause new ones.
 const MAX_ROUNDS: usize = 64;

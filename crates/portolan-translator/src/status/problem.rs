@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
 const MAX_REASONS: usize = 3;
 const MAX_REASONS_LEN: usize = 990;
-use crate::causes::with_causes;
+use crate::report::error_text::with_causes;
 use crate::{
     DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
     PublishReport, consistency,

@@ -9,17 +9,17 @@ use portolan_core::{GroupKey, LogLimit, SnapshotBuilder};
 use tokio::sync::watch;
 
 use super::assembly::Assembly;
+use super::assembly::members::Member;
+use super::assembly::piece_log::PieceLog;
 use super::graph::{Function, Graph};
-use super::members::Member;
-use super::part_state::Stage;
-use super::piece_log::PieceLog;
-use super::touched_keys::{Cover, TouchedKeys};
+use super::status::part_state::Stage;
+use super::status::touched_keys::{Cover, TouchedKeys};
 use super::{Key, Map, PartError, Reader, Tables, key_of};
 use crate::debounce::Lane;
 use crate::{BoxError, EndpointLoss, GateError, MassDeletion, Outcome, Revision};
 
 /// The function of a group.
-pub(super) type Root<G> =
+pub(crate) type Root<G> =
     Arc<dyn Fn(&G, &Reader, &mut SnapshotBuilder) -> Result<(), BoxError> + Send + Sync>;
 
 pub(crate) struct Groups<G> {

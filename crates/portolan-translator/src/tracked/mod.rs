@@ -55,55 +55,38 @@
 // - `hold_search` finds the holds, with `siblings` and `private_keys`. `blame` finds the parts of the held pieces.
 
 mod assembly;
-mod blame;
-mod contents;
-mod denials;
-mod edit;
-mod error;
-mod evaluation;
 mod graph;
-mod group_parts;
 mod groups;
-mod hold_search;
-mod holds;
-mod inherited;
 mod isolation;
-mod key;
-mod map;
-mod members;
 mod part;
-mod part_state;
-mod piece_log;
-mod private_keys;
 mod reader;
-mod reads;
-mod rows;
-mod run;
-mod siblings;
 mod status;
-mod status_sources;
 mod tables;
-mod touched_keys;
 mod translator;
 mod type_set;
-mod unpublished;
-mod unrelated;
-mod watch;
+
+use portolan_core::{Name, Resource, TypeUrl};
 
 pub(crate) use self::assembly::Assembly;
-pub(crate) use self::denials::Objection;
-pub use self::error::PartError;
 pub(crate) use self::groups::Groups;
-pub(crate) use self::inherited::Keep;
-pub(crate) use self::key::Key;
-use self::key::key_of;
-use self::map::Map;
-pub use self::part::Part;
+pub(crate) use self::isolation::denials::Objection;
+pub(crate) use self::isolation::inherited::Keep;
+pub use self::part::{Part, PartError};
 pub use self::reader::Reader;
 pub use self::status::PartStatus;
+pub use self::status::watch::PartWatch;
 pub use self::tables::{Table, Tables};
 pub use self::translator::Tracked;
 #[doc(hidden)]
 pub use self::translator::Tracking;
 pub(crate) use self::type_set::Types;
-pub use self::watch::PartWatch;
+
+/// Identifies a resource in a snapshot.
+pub(crate) type Key = (TypeUrl, Name);
+
+fn key_of(resource: &Resource) -> Key {
+    (resource.type_url().clone(), resource.name().clone())
+}
+
+/// A hash map with a fast hasher.
+type Map<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

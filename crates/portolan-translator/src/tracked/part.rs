@@ -1,8 +1,10 @@
 use std::any::TypeId;
+use std::error::Error;
 use std::fmt;
 use std::panic::Location;
+use std::sync::Arc;
 
-use portolan_core::SnapshotBuilder;
+use portolan_core::{LogLimit, SnapshotBuilder};
 
 use super::Reader;
 use crate::BoxError;
@@ -34,7 +36,7 @@ pub struct Part<T = ()> {
 }
 
 /// The addresses of functions are not unique, so the place of the declaration identifies a function.
-pub(super) type FunctionId = (&'static str, &'static Location<'static>, TypeId);
+pub(crate) type FunctionId = (&'static str, &'static Location<'static>, TypeId);
 
 impl<T: PartialEq + Send + Sync + 'static> Part<T> {
     /// Declares a part. Its name and the place of this call in the code identify it.
@@ -69,3 +71,60 @@ impl<T> fmt::Debug for Part<T> {
         f.debug_tuple("Part").field(&self.name).finish()
     }
 }
+
+/// The failure of a part, such as `route "shop": the prefix must start with /`. If a function passes it on with `?`, it still
+/// names the part in which it began.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct PartError {
+    part: &'static str,
+    key: Arc<str>,
+    message: Arc<str>,
+    /// Whether the function of a group has returned [`NoSuchGroup`](crate::NoSuchGroup).
+    ends_group: bool,
+}
+
+impl PartError {
+    pub(super) fn new(part: &'static str, key: &Arc<str>, message: impl fmt::Display) -> Self {
+        Self {
+            part,
+            key: Arc::clone(key),
+            message: LogLimit::cut(message).into(),
+            ends_group: false,
+        }
+    }
+
+    pub(super) fn ending_group(mut self) -> Self {
+        self.ends_group = true;
+        self
+    }
+
+    pub(crate) fn ends_group(&self) -> bool {
+        self.ends_group
+    }
+
+    /// The name of the [`Part`](super::Part), or `group` for the function of a group.
+    #[must_use]
+    pub fn part(&self) -> &str {
+        self.part
+    }
+
+    /// The key of the part, or the name of the group.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// The error with its causes, the panic, or the finding of a check. It has at most 1,024 characters.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+}
+
+impl fmt::Display for PartError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {:?}: {}", self.part, self.key, self.message)
+    }
+}
+
+impl Error for PartError {}

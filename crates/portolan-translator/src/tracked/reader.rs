@@ -6,12 +6,12 @@ use std::sync::Arc;
 use portolan_core::SnapshotBuilder;
 use portolan_core::well_known::{LISTENER, ROUTE};
 
-use super::evaluation::Evaluation;
 use super::graph::Instance;
-use super::reads::{Reads, Scope};
-use super::rows::{Row, downcast};
-use super::run::{Run, Use};
+use super::graph::evaluation::Evaluation;
+use super::graph::reads::{Reads, Scope};
+use super::graph::run::{Run, Use};
 use super::tables::TableId;
+use super::tables::rows::{Row, downcast};
 use super::{Key, Part, PartError, Table};
 
 /// The access of a function to the model and to other parts. It records each call, so that the function runs again if the result
@@ -23,12 +23,12 @@ pub struct Reader {
 
 /// The calls of one function.
 #[derive(Default)]
-pub(super) struct Record {
-    pub(super) reads: Reads,
-    pub(super) uses: Vec<Use>,
-    pub(super) names: Vec<Key>,
-    pub(super) fallback_cause: Option<PartError>,
-    pub(super) lacks_last_good: bool,
+pub(crate) struct Record {
+    pub(crate) reads: Reads,
+    pub(crate) uses: Vec<Use>,
+    pub(crate) names: Vec<Key>,
+    pub(crate) fallback_cause: Option<PartError>,
+    pub(crate) lacks_last_good: bool,
 }
 
 impl Reader {

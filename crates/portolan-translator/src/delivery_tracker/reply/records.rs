@@ -1,0 +1,185 @@
+//! The answers of a stream that has not settled, or that rejects a resource.
+//!
+//! A settlement needs all resources of a publication, and so never comes while neighbours keep changing. The status of a part needs
+//! only its own resources. The session's [record](portolan_core::DeliveryRecord) describes one moment, and this module adds since when.
+//!
+//! Say a stream has settled on publication 4, and its record for 5 has the delayed route configuration `r` and the rejected cluster `c`.
+//! Then the client has answered 5, except that it has `r` only as of 4. It began to reject `c` after 4, through 5.
+
+use std::collections::BTreeMap;
+
+use portolan_core::{DeliveryRecord, Generation, Name, Snapshot, TypeUrl};
+
+use super::rejected::{RejectedResources, Report};
+use super::subject::Subject;
+use crate::tracked::Types;
+
+#[derive(Debug)]
+pub(crate) struct Answers {
+    answered: Answered,
+    rejected: RejectedResources,
+    /// The snapshot that the client has ACKed, if steering withholds the model.
+    acked_instead_of_model: Option<Snapshot>,
+}
+
+impl Answers {
+    /// The answers before the first record. `settled` is the publication of the stream's last settlement.
+    pub(crate) fn new(settled: Option<Generation>) -> Self {
+        Self {
+            answered: Answered::all_of(settled),
+            rejected: RejectedResources::default(),
+            acked_instead_of_model: None,
+        }
+    }
+
+    /// The client has settled on this publication, and still rejects a resource.
+    pub(crate) fn settled(&mut self, generation: Generation) {
+        self.answered = Answered::all_of(Some(generation));
+        self.acked_instead_of_model = None;
+    }
+
+    /// Applies a record. Returns whether the client may have lost a result that it had.
+    pub(crate) fn update(&mut self, report: &Report<'_>) -> bool {
+        // This comes first, because a new NACK needs the last publication that the client answered before it.
+        let has_new_nack = self.rejected.update(report, &self.answered);
+
+        let turn = report.turn;
+        if turn.lacks_model {
+            // The client answers another snapshot than the publication, so `answered` does not advance.
+            match turn.nacked {
+                Some([]) => self.acked_instead_of_model = Some(turn.permitted.clone()),
+                Some(_) => self.acked_instead_of_model = None,
+                // Responses are in flight, so the last ACKed snapshot still counts.
+                None => {}
+            }
+            // A rollback can take any result from the client.
+            return true;
+        }
+
+        self.answered.advance(report.generation, report.record);
+        self.acked_instead_of_model = None;
+        has_new_nack
+    }
+
+    /// Frees the snapshot at the end of the stream. The tracker keeps the rest for ten more minutes.
+    pub(crate) fn close(&mut self) {
+        self.acked_instead_of_model = None;
+    }
+
+    pub(crate) fn answered(&self) -> &Answered {
+        &self.answered
+    }
+
+    pub(crate) fn rejected(&self) -> &RejectedResources {
+        &self.rejected
+    }
+
+    pub(crate) fn acked_instead_of_model(&self) -> Option<&Snapshot> {
+        self.acked_instead_of_model.as_ref()
+    }
+}
+
+/// The last publication in which a client has answered each resource, with an ACK or a NACK.
+///
+/// Say a stream has settled on publication 4, and its records continue like this:
+///
+/// | publication | record | route configuration `r` | other route configurations |
+/// |---|---|---|---|
+/// | 5 | `r` is delayed | 4 | 5 |
+/// | 6 | route configurations are unanswered | 4 | 5 |
+/// | 6 | no entries | 6 | 6 |
+#[derive(Debug)]
+pub(crate) struct Answered {
+    /// The newest publication that the client has answered, except for `behind`.
+    generation: Option<Generation>,
+    /// The whole types (without a name) and single resources of that publication that the client has not answered, each with the
+    /// last publication in which it has.
+    behind: BTreeMap<(TypeUrl, Option<Name>), Option<Generation>>,
+}
+
+impl Answered {
+    /// The client has answered all of this publication. `None` for a stream that has not settled yet.
+    pub(crate) fn all_of(generation: Option<Generation>) -> Self {
+        Self {
+            generation,
+            behind: BTreeMap::new(),
+        }
+    }
+
+    /// The client has answered this publication, except for the unanswered types and delayed resources of the record.
+    pub(crate) fn advance(&mut self, generation: Generation, record: &DeliveryRecord) {
+        let mut behind = BTreeMap::new();
+        for url in &record.unanswered {
+            behind.insert((url.clone(), None), self.last_publication(url, None));
+        }
+        for (url, name) in &record.delayed_updates {
+            let last = self.last_publication(url, Some(name));
+            behind.insert((url.clone(), Some(name.clone())), last);
+        }
+        for (url, name) in self.behind.keys() {
+            // A resource whose delay has just ended is in the unanswered response. It is further behind than the rest of its
+            // type, as `r` is in the second row above.
+            if record.unanswered.contains(url) {
+                let last = self.last_publication(url, name.as_ref());
+                behind.insert((url.clone(), name.clone()), last);
+            }
+        }
+        self.behind = behind;
+        self.generation = Some(generation);
+    }
+
+    /// The last publication in which the client has answered a resource or, without a name, its type.
+    pub(crate) fn last_publication(
+        &self,
+        url: &TypeUrl,
+        name: Option<&Name>,
+    ) -> Option<Generation> {
+        let of_type = self.behind.get(&(url.clone(), None));
+        let of_resource = self.behind.get(&(url.clone(), name.cloned()));
+        match (of_type, of_resource) {
+            (Some(of_type), Some(of_resource)) => *of_type.min(of_resource),
+            (Some(last), None) | (None, Some(last)) => *last,
+            (None, None) => self.generation,
+        }
+    }
+
+    /// Whether the client has answered all resources of a result. It has ACKed a response of each of the `acked_types`.
+    pub(crate) fn covers(&self, subject: &Subject<'_>, acked_types: Types) -> bool {
+        if self.generation < Some(subject.since) {
+            return false;
+        }
+        // A client that has just started requests its routes only after it has answered its clusters. Until then, no record lists
+        // the routes as unanswered. So a type without any ACK counts only when no type is unanswered.
+        let has_unanswered_type = self.behind.keys().any(|(_, name)| name.is_none());
+        let has_answered = |url: &TypeUrl, name: &Name, since: Generation| {
+            let may_request_later = has_unanswered_type && !acked_types.contains(url);
+            !may_request_later && self.last_publication(url, Some(name)) >= Some(since)
+        };
+
+        for resource in subject.resources {
+            if !has_answered(resource.type_url(), resource.name(), subject.since) {
+                return false;
+            }
+        }
+        let Some(places) = &subject.places else {
+            // Without places, the value can be in each resource of its consumers.
+            return !has_unanswered_type && !self.is_behind_in(subject.consumers, subject.since);
+        };
+        for place in places {
+            if !has_answered(&place.piece.type_url, &place.piece.name, place.since) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether the client has last answered some resource of these types before this publication.
+    fn is_behind_in(&self, types: Types, publication: Generation) -> bool {
+        for ((url, _), last) in &self.behind {
+            if types.contains(url) && *last < Some(publication) {
+                return true;
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,231 @@
+//! The resources that a client rejects, and the results that these NACKs concern.
+//!
+//! Say a client has answered the listener `https` in publication 4, and the records for 5 and 6 have it as invalid. The client
+//! then keeps the version of 4, and has NACKed those through 6. So the NACK concerns a value that changed in the listener in 5 or 6.
+//! A value of 3 is in the version that the client keeps, and the client has not answered a value of 7 yet.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use portolan_core::{Blame, DeliveryRecord, Generation, RejectedResource, TurnEnd};
+use portolan_references::pieces::Piece;
+
+use super::records::Answered;
+use super::subject::{Concern, Culprit, Evidence, Place, Subject, Window};
+use crate::delivery_tracker::wait::outcome::Rejection;
+use crate::tracked::{Key, Types};
+
+#[derive(Debug, Default)]
+pub(crate) struct RejectedResources(BTreeMap<Key, Rejected>);
+
+/// One record of a stream, with its circumstances.
+pub(crate) struct Report<'a> {
+    pub(crate) generation: Generation,
+    pub(crate) turn: &'a TurnEnd<'a>,
+    pub(crate) record: &'a DeliveryRecord,
+    /// The types of which the client has ACKed any response.
+    pub(crate) acked_types: Types,
+}
+
+impl RejectedResources {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Applies a record. `answered` is the state before it. Returns whether a resource is rejected anew, or for another reason.
+    pub(crate) fn update(&mut self, report: &Report<'_>, answered: &Answered) -> bool {
+        let record = report.record;
+        // The record then describes the snapshot that steering has chosen, such as the previous one after a failed rollout.
+        // It does not show that the client would ACK the model.
+        let lacks_model = report.turn.lacks_model;
+
+        let mut earlier = std::mem::take(&mut self.0);
+        let mut has_new_nack = false;
+        for resource in &record.rejected {
+            let key = (resource.type_url.clone(), resource.name.clone());
+            if resource.blame == Blame::Applied {
+                // The NACK lists only other resources of the response, so this one is valid.
+                if !lacks_model {
+                    earlier.remove(&key);
+                }
+                continue;
+            }
+
+            let mut new = Rejected::new(resource, report, answered);
+            let Some(mut old) = earlier.remove(&key) else {
+                has_new_nack = true;
+                self.0.insert(key, new);
+                continue;
+            };
+
+            // Say one tenant corrects its filter chain, and the client then NACKs the listener for the chain of another tenant.
+            // The message of a mere suspect proves no such thing, because it can belong to any resource of the response.
+            let has_other_cause = new.is_cause && old.rejection != new.rejection;
+            if has_other_cause {
+                // `new` has no culprit yet. The client still keeps the version from before the first NACK.
+                new.window.after = old.window.after;
+                new.acked = old.acked;
+                has_new_nack = true;
+                self.0.insert(key, new);
+                continue;
+            }
+
+            old.is_cause |= new.is_cause;
+            // While the type is unanswered, this publication may have a correction that the client has not seen.
+            if !record.unanswered.contains(&resource.type_url) {
+                old.newest_nacked = old.newest_nacked.max(new.newest_nacked);
+            }
+            self.0.insert(key, old);
+        }
+
+        // The record does not list the remaining resources. Their NACKs last until the client has answered the next version,
+        // or while steering keeps that version from it.
+        earlier.retain(|(url, _), _| lacks_model || record.unanswered.contains(url));
+        self.0.append(&mut earlier);
+        has_new_nack
+    }
+
+    /// The NACK of a resource of the subject, or of one that has its value outside of named pieces. `has_settled` is whether the
+    /// stream has settled on the result.
+    pub(crate) fn concern(&self, subject: &Subject<'_>, has_settled: bool) -> Option<Concern<'_>> {
+        if self.0.is_empty() {
+            return None;
+        }
+
+        let mut affected = Vec::new();
+        for resource in subject.resources {
+            let Some(rejected) = self.0.get(&Piece::of(resource).key()) else {
+                continue;
+            };
+            // `newest_nacked` advances only with a record. The stream writes none if a part changes only resources to which
+            // it does not subscribe, but it then counts as settled on the result.
+            let is_this_version = has_settled || rejected.newest_nacked >= Some(subject.since);
+            // An unchanged resource can be a suspect just because a SotW response repeats it. The client still has it.
+            let has_changed = Some(subject.since) > rejected.acked;
+            if is_this_version && (rejected.is_cause || has_changed) {
+                affected.push(rejected);
+            }
+        }
+        for place in subject.places.iter().flatten() {
+            // `concern_of_member` handles the named pieces.
+            if place.piece.member.is_none()
+                && let Some(rejected) = self.0.get(&place.piece.key())
+                && rejected.has_change_of(place.since)
+            {
+                affected.push(rejected);
+            }
+        }
+        for rejected in &affected {
+            if let Some(rejection) = rejected.own_rejection() {
+                return Some(Concern::Caused(rejection));
+            }
+        }
+
+        // Without places, the value can be in each resource of its consumers. It is not known to be in any, so it is at most
+        // a suspect.
+        if subject.places.is_none() {
+            for ((url, _), rejected) in &self.0 {
+                if subject.consumers.contains(url) && rejected.has_change_of(subject.since) {
+                    affected.push(rejected);
+                }
+            }
+        }
+        let first = affected.first()?;
+        Some(Concern::Suspected(first.rejection.as_ref()))
+    }
+
+    /// The NACK that keeps the value in a named virtual host or filter chain from the client.
+    pub(crate) fn concern_of_member(
+        &self,
+        place: &Place,
+        evidence: &dyn Evidence,
+    ) -> Option<Concern<'_>> {
+        let key = place.piece.key();
+        let rejected = self.0.get(&key)?;
+        let culprit = rejected.culprit(&key, evidence);
+        if Some(place.since) <= culprit.after {
+            // The client has this value in the version that it keeps.
+            return None;
+        }
+        if let Some(rejection) = rejected.own_rejection()
+            && culprit.member == place.piece.member
+        {
+            return Some(Concern::Caused(rejection));
+        }
+        // The client NACKs the whole resource, perhaps for the member of another tenant. That message must stay out of this status.
+        Some(Concern::Suspected(None))
+    }
+}
+
+/// The history of a rejected resource.
+#[derive(Debug)]
+struct Rejected {
+    window: Window,
+    /// The last publication of which the client has the resource. `None` if it has NACKed the first version that it got.
+    acked: Option<Generation>,
+    /// The last publication that is known to have a NACKed version.
+    newest_nacked: Option<Generation>,
+    /// `None` if its message is unknown.
+    rejection: Option<Rejection>,
+    /// Whether this resource is known to be invalid. Otherwise the message can belong to another resource of the response.
+    is_cause: bool,
+    /// The translator's final answer. Its log of changes has a limit, so it could not repeat the answer later.
+    culprit: OnceLock<Culprit>,
+}
+
+impl Rejected {
+    /// The history of a resource as if this record were the first to list it.
+    fn new(resource: &RejectedResource, report: &Report<'_>, answered: &Answered) -> Self {
+        let url = &resource.type_url;
+        let after = answered.last_publication(url, Some(&resource.name));
+        let mut through = report.generation;
+        if report.turn.lacks_model {
+            // A rollout sends a model before the publication with it exists.
+            through = through.next();
+        }
+
+        // A client settles before it has requested all types, or the routes of a new listener. So `after` alone does not
+        // prove that it has an earlier version.
+        let had_resource = after < Some(through) && report.acked_types.contains(url);
+        let acked = if had_resource { after } else { None };
+        // While a transition delays the replacement of the NACKed version, the publication already has another one.
+        let newest_nacked = if resource.is_published {
+            Some(report.generation)
+        } else {
+            None
+        };
+        let message = resource.message.as_deref();
+        Self {
+            window: Window { after, through },
+            acked,
+            newest_nacked,
+            rejection: message.map(|message| Rejection::new(url.clone(), message)),
+            is_cause: resource.blame == Blame::Invalid,
+            culprit: OnceLock::new(),
+        }
+    }
+
+    /// Whether a change of this publication is in the NACKed version, and not in the one that the client keeps.
+    fn has_change_of(&self, publication: Generation) -> bool {
+        self.acked < Some(publication) && Some(publication) <= self.newest_nacked
+    }
+
+    /// The NACK, if no other resource can have caused it.
+    fn own_rejection(&self) -> Option<&Rejection> {
+        if !self.is_cause {
+            return None;
+        }
+        self.rejection.as_ref()
+    }
+
+    fn culprit(&self, key: &Key, evidence: &dyn Evidence) -> Culprit {
+        if let Some(known) = self.culprit.get() {
+            return known.clone();
+        }
+        let culprit = evidence.culprit(key, self.window);
+        if culprit.is_final {
+            self.culprit.get_or_init(|| culprit.clone());
+        }
+        culprit
+    }
+}

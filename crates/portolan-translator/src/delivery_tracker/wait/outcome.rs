@@ -1,0 +1,138 @@
+use std::fmt;
+use std::sync::Arc;
+
+use portolan_core::{Generation, TypeUrl};
+
+/// The outcome of a publication for one node.
+///
+/// If a node has several streams, the outcome is `Acked` only if all of them ACKed the publication.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NodeOutcome {
+    /// The node received all resources of the publication that it subscribes to, and ACKed them. Also the outcome of a
+    /// node that the publication does not affect.
+    ///
+    /// An ACK means that the client considers the resources valid, not that they are active yet. A client that has just
+    /// started requests one type after another: `Acked` covers the types that it had requested at that time.
+    Acked,
+    /// The node received all resources of the publication that it subscribes to, and NACKed some.
+    #[non_exhaustive]
+    Nacked {
+        /// The NACKs, as far as they are known: after a reconnect a client need not repeat them.
+        rejections: Vec<Rejection>,
+    },
+    /// The node settled on a newer publication of its group and skipped this one.
+    #[non_exhaustive]
+    Superseded {
+        /// The newer publication.
+        by: Generation,
+        /// The NACKs of the newer publication, as far as they are known: after a reconnect a client need not repeat them.
+        rejections: Vec<Rejection>,
+    },
+    /// At the deadline the node had not received or not answered all resources.
+    Pending,
+    /// All streams of the node were closed, and it had not reconnected before the deadline.
+    Disconnected,
+}
+
+impl NodeOutcome {
+    /// Whether the node ACKed the publication or a newer one.
+    #[must_use]
+    pub fn is_accepted(&self) -> bool {
+        match self {
+            Self::Acked => true,
+            Self::Superseded { rejections, .. } => rejections.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Combines the outcomes of two settled streams of one node. `Nacked` outweighs `Superseded`, which outweighs `Acked`.
+    pub(crate) fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Nacked { rejections }, Self::Nacked { rejections: more }) => Self::Nacked {
+                rejections: union(rejections, more),
+            },
+            (nacked @ Self::Nacked { .. }, _) | (_, nacked @ Self::Nacked { .. }) => nacked,
+            (
+                Self::Superseded { by, rejections },
+                Self::Superseded {
+                    by: other_by,
+                    rejections: more,
+                },
+            ) => Self::Superseded {
+                by: by.max(other_by),
+                rejections: union(rejections, more),
+            },
+            (Self::Acked, other) => other,
+            (own, _) => own,
+        }
+    }
+}
+
+fn union(mut rejections: Vec<Rejection>, more: Vec<Rejection>) -> Vec<Rejection> {
+    for rejection in more {
+        if !rejections.contains(&rejection) {
+            rejections.push(rejection);
+        }
+    }
+    rejections
+}
+
+impl fmt::Display for NodeOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rejections = match self {
+            Self::Acked => return f.write_str("ACKed"),
+            Self::Pending => return f.write_str("pending"),
+            Self::Disconnected => return f.write_str("disconnected"),
+            Self::Nacked { rejections } => {
+                f.write_str("NACKed")?;
+                rejections
+            }
+            Self::Superseded { by, rejections } => {
+                write!(f, "superseded by {}", by.get())?;
+                if rejections.is_empty() {
+                    return Ok(());
+                }
+                f.write_str(", NACKed")?;
+                rejections
+            }
+        };
+        for (at, rejection) in rejections.iter().enumerate() {
+            f.write_str(if at == 0 { ": " } else { "; " })?;
+            fmt::Display::fmt(rejection, f)?;
+        }
+        Ok(())
+    }
+}
+
+/// A NACK of a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    type_url: TypeUrl,
+    message: Arc<str>,
+}
+
+impl Rejection {
+    pub(in crate::delivery_tracker) fn new(type_url: TypeUrl, message: &str) -> Self {
+        let message = message.into();
+        Self { type_url, message }
+    }
+
+    /// The type of the rejected response.
+    #[must_use]
+    pub fn type_url(&self) -> &TypeUrl {
+        &self.type_url
+    }
+
+    /// The error message of the client.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+}
+
+impl fmt::Display for Rejection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.type_url.message_name(), self.message)
+    }
+}

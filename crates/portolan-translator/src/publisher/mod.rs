@@ -1,0 +1,472 @@
+pub(crate) mod change;
+pub(crate) mod error;
+pub(crate) mod flushes;
+pub(crate) mod pending_changes;
+pub(crate) mod wait_result;
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+
+use portolan_core::internal::{lock, unpoisoned};
+use portolan_core::{Generation, GroupKey};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::delivery_tracker::{DeliveryTracker, Wait};
+use crate::group_watch::Registrar;
+use crate::publisher::pending_changes::PendingChanges;
+use crate::stages::Stages;
+use crate::status::Board;
+use crate::{
+    Change, Closed, DeletionId, GroupRollout, PublishError, PublishReport, PublishStatus,
+    Publishing, Reports, Revision, Rollout, WaitError, WaitScope,
+};
+
+/// Passes models to a [`PublishLoop`](crate::PublishLoop). Clones share the same loop.
+///
+/// `M` is the model, `G` the group key, and `D` the detail of a change for an
+/// [incremental translator](crate::IncrementalTranslator).
+///
+/// The loop ends when the last publisher is dropped. Keep one as long as new groups can connect.
+pub struct Publisher<M, G: GroupKey, D = ()> {
+    pub(crate) inbox: watch::Sender<Inbox<M, G, D>>,
+    /// Held from the read of the model to its replacement, so that an edit loses no update. The loop never takes it.
+    pub(crate) writing: Arc<Mutex<()>>,
+    pub(crate) settled: watch::Receiver<u64>,
+    pub(crate) registrar: Registrar<G>,
+    pub(crate) reports: Arc<LastReports<G>>,
+    pub(crate) board: Arc<Board<G>>,
+    /// Only for validations, which change no state and catch each panic.
+    pub(crate) stages: AssertUnwindSafe<Weak<Stages<M, G, D>>>,
+    pub(crate) tracker: Option<Arc<DeliveryTracker<G>>>,
+    pub(crate) max_details: usize,
+}
+
+impl<M, G: GroupKey, D> Publisher<M, G, D> {
+    /// Replaces the model, and waits until the loop has published it for each group of nodes. Returns the reports of
+    /// these groups.
+    ///
+    /// A group without nodes has no report: the loop translates it when its first node connects. **So before the
+    /// first node connects, the call returns `Ok` without running the translator.** To find errors at the start,
+    /// [validate](Self::validate) the model or [register](Self::serve_group) the groups.
+    ///
+    /// The wait lasts at most for the [debounce](crate::DebounceConfig) plus the deadline of each queued translation.
+    /// To wait until the nodes have ACKed the model too, call [`wait`](Self::wait) afterwards.
+    ///
+    /// ```no_run
+    /// # use portolan_translator::{PublishError, Publisher};
+    /// # async fn publish(publisher: &Publisher<Vec<String>, String>, services: Vec<String>) {
+    /// match publisher.publish(services).await {
+    ///     Ok(reports) => println!("published for {} groups", reports.iter().count()),
+    ///     // For example: not published for "edge": denied by a gate: 30 of 31 resources deleted
+    ///     Err(error) => eprintln!("{error}"),
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`PublishError::NotPublished`] if the translator failed or a gate denied the snapshot, for at least one
+    /// group. Such a group keeps its last known good snapshot, except for
+    /// [endpoints and secrets](crate::PastDenial). Returns [`PublishError::Closed`] if the loop has ended.
+    pub async fn publish(&self, model: impl Into<Arc<M>>) -> Result<Reports<G>, PublishError<G>> {
+        self.publish_with(model, Change::config()).await
+    }
+
+    /// Like [`publish`](Self::publish), with a description of the change. A narrower change costs less to translate.
+    /// The reports contain only the groups that the change affects.
+    ///
+    /// # Errors
+    /// Like [`publish`](Self::publish).
+    pub async fn publish_with(
+        &self,
+        model: impl Into<Arc<M>>,
+        change: Change<G, D>,
+    ) -> Result<Reports<G>, PublishError<G>> {
+        self.reports_since(self.update_with(model, change)?).await
+    }
+
+    pub(crate) async fn reports_since(
+        &self,
+        revision: Revision,
+    ) -> Result<Reports<G>, PublishError<G>> {
+        self.flush().await?.since(revision).into_result()
+    }
+
+    /// Replaces the model without waiting for the result. The call does not block, and there is no queue: if models arrive faster than the loop
+    /// translates them, it uses only the newest one.
+    ///
+    /// # Errors
+    /// Returns [`Closed`] if the loop has ended.
+    pub fn update(&self, model: impl Into<Arc<M>>) -> Result<Revision, Closed> {
+        self.update_with(model, Change::config())
+    }
+
+    /// Like [`update`](Self::update), with a description of the change. A narrower change costs less to translate.
+    ///
+    /// # Errors
+    /// Returns [`Closed`] if the loop has ended.
+    pub fn update_with(
+        &self,
+        model: impl Into<Arc<M>>,
+        change: Change<G, D>,
+    ) -> Result<Revision, Closed> {
+        let model = model.into();
+        let _writing = self.lock_model();
+        self.replace_model(model, change)
+    }
+
+    pub(crate) fn lock_model(&self) -> MutexGuard<'_, ()> {
+        lock(&self.writing)
+    }
+
+    pub(crate) fn replace_model(
+        &self,
+        model: Arc<M>,
+        change: Change<G, D>,
+    ) -> Result<Revision, Closed> {
+        if self.inbox.is_closed() {
+            return Err(Closed);
+        }
+        let mut replaced = None;
+        let mut revision = Revision::NONE;
+        self.inbox.send_modify(|inbox| {
+            revision = inbox.next_revision();
+            inbox.changes().add(change, revision, self.max_details);
+            // The old model may be large, so it is dropped after the lock is released.
+            replaced = inbox.model.replace(model);
+        });
+        drop(replaced);
+        Ok(revision)
+    }
+
+    /// Lets the loop translate the newest model again for one group, with a confirmation.
+    pub(crate) fn repeat_confirmed(&self, group: &G, id: DeletionId) -> Result<Revision, Closed> {
+        if self.inbox.is_closed() {
+            return Err(Closed);
+        }
+        let mut revision = Revision::NONE;
+        self.inbox.send_modify(|inbox| {
+            revision = inbox.next_revision();
+            inbox.changes().confirm(group, id, revision);
+        });
+        Ok(revision)
+    }
+
+    /// Whether the publication of a group contains all changes up to `revision`.
+    pub(crate) fn has_published(&self, group: &G, revision: Revision) -> bool {
+        self.reports.publication(group, revision).is_some()
+    }
+
+    /// `None` if the loop has ended.
+    pub(crate) fn stages(&self) -> Option<Arc<Stages<M, G, D>>> {
+        self.stages.upgrade().filter(|_| !self.inbox.is_closed())
+    }
+
+    /// Registers a group: the loop translates it even if it has no nodes.
+    pub fn serve_group(&self, group: &G) {
+        self.registrar.register(group, true);
+    }
+
+    /// Reverts [`serve_group`](Self::serve_group). The loop continues to translate the group while it has nodes.
+    pub fn release_group(&self, group: &G) {
+        self.registrar.register(group, false);
+    }
+
+    /// Waits until the loop has processed every model and every new group from before this call. Returns the last
+    /// report of each group.
+    ///
+    /// `flush` does not read a [followed](Self::follow) source; [`read_sources`](Self::read_sources) does. It does not shorten the
+    /// debounce either. The wait lasts at most for the debounce plus the deadline of each queued
+    /// translation.
+    ///
+    /// # Errors
+    /// Returns [`Closed`] if the loop has ended or ends during the wait.
+    pub async fn flush(&self) -> Result<Reports<G>, Closed> {
+        let mut number = 0;
+        self.inbox.send_modify(|inbox| {
+            inbox.flushes += 1;
+            number = inbox.flushes;
+        });
+        let mut settled = self.settled.clone();
+        let settled = settled.wait_for(|settled| *settled >= number).await;
+        settled.map_err(|_| Closed)?;
+        Ok(self.reports())
+    }
+
+    /// Waits until the connected nodes of a scope have settled on the models from before this call, and returns the
+    /// outcome for each node. First it [flushes](Self::flush) the loop, then it waits until all nodes of each group
+    /// have settled on the group's publication. At the deadline, counted from this call, it returns the current state.
+    ///
+    /// It returns at once if no node of the scope is connected.
+    ///
+    /// - If a node disconnects, it can reconnect until the deadline.
+    /// - If the content of a group did not change, its existing publication counts.
+    /// - If a node skips the publication, a newer one counts.
+    /// - If the loop could not publish a snapshot for a group, for example because a gate denied it, the result
+    ///   [lists](Rollout::not_published) the group, and the wait does not include its nodes.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use portolan_translator::{NodeOutcome, Publisher, WaitScope};
+    /// # async fn roll_out(publisher: &Publisher<Vec<String>, String>, services: Vec<String>)
+    /// #     -> Result<(), Box<dyn std::error::Error>> {
+    /// publisher.update(services)?;
+    /// let result = publisher.wait(WaitScope::all(), Duration::from_secs(10)).await?;
+    /// for (group, failed) in result.not_published() {
+    ///     println!("{group} keeps its previous snapshot: {:?}", failed.report());
+    /// }
+    /// for (group, node, outcome) in result.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
+    ///     println!("{node} of {group}: {outcome}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`WaitError::Untracked`] if the loop has no [tracker](crate::PublishLoopBuilder::with_tracker), and
+    /// [`WaitError::Closed`] if the loop has ended or ends during the wait.
+    pub async fn wait(
+        &self,
+        scope: WaitScope<G>,
+        deadline: Duration,
+    ) -> Result<Rollout<G>, WaitError> {
+        let tracker = self.tracker.as_ref().ok_or(WaitError::Untracked)?;
+        if self.inbox.is_closed() {
+            return Err(Closed.into());
+        }
+        let wait = tracker.begin(&scope);
+        let mut published = BTreeMap::new();
+        if !wait.groups().is_empty() {
+            let arrived = self.flush_and_settle(&wait, &mut published);
+            // After a timeout the result contains the current state.
+            if let Ok(flushed) = timeout(deadline, arrived).await {
+                flushed?;
+            }
+        }
+        let groups = wait.end().into_iter().map(|(group, nodes)| {
+            let publishing = published
+                .get(&group)
+                .copied()
+                .unwrap_or(Publishing::Pending);
+            let result = GroupRollout {
+                publishing,
+                report: self.last_report(&group),
+                nodes,
+            };
+            (group, result)
+        });
+        Ok(Rollout::new(groups.collect()))
+    }
+
+    async fn flush_and_settle(
+        &self,
+        wait: &Wait<'_, G>,
+        published: &mut BTreeMap<G, Publishing>,
+    ) -> Result<(), Closed> {
+        let revision = self.inbox.borrow().revision;
+        self.flush().await?;
+        for group in wait.groups() {
+            let publishing = match self.reports.publication(group, revision) {
+                Some(published) => {
+                    // Nodes may have ACKed the model before a rollback took it away.
+                    let later = self
+                        .stages()
+                        .and_then(|stages| stages.writer.withheld_until(group));
+                    let generation = later.map_or(published, |later| later.max(published));
+                    wait.set_target(group, generation);
+                    Publishing::Published(generation)
+                }
+                None => {
+                    wait.skip(group);
+                    Publishing::NotPublished
+                }
+            };
+            published.insert(group.clone(), publishing);
+        }
+        wait.settled().await;
+        Ok(())
+    }
+
+    /// The last report of a group; `None` if there is none, or if the loop has forgotten the group.
+    #[must_use]
+    pub fn last_report(&self, group: &G) -> Option<Arc<PublishReport>> {
+        self.reports.last(group)
+    }
+
+    /// The last report of each group.
+    #[must_use]
+    pub fn reports(&self) -> Reports<G> {
+        Reports::new(self.reports.all())
+    }
+
+    /// A handle that reads which groups and model sources have a problem, and since when.
+    #[must_use]
+    pub fn status(&self) -> PublishStatus {
+        PublishStatus(Arc::<Board<G>>::clone(&self.board))
+    }
+
+    /// Forgets a group that has no nodes and is not registered. It gets no linger time, and loses its last known good snapshot.
+    #[doc(hidden)]
+    pub fn forget_group(&self, group: &G) {
+        self.registrar.abandon(group);
+    }
+}
+
+impl<M, G: GroupKey, D> Clone for Publisher<M, G, D> {
+    fn clone(&self) -> Self {
+        Self {
+            inbox: self.inbox.clone(),
+            writing: Arc::clone(&self.writing),
+            settled: self.settled.clone(),
+            registrar: self.registrar.clone(),
+            reports: Arc::clone(&self.reports),
+            board: Arc::clone(&self.board),
+            stages: AssertUnwindSafe(Weak::clone(&self.stages)),
+            tracker: self.tracker.clone(),
+            max_details: self.max_details,
+        }
+    }
+}
+
+impl<M, G: GroupKey, D> fmt::Debug for Publisher<M, G, D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Publisher").finish_non_exhaustive()
+    }
+}
+
+/// The newest update: a value that is overwritten, not a queue.
+#[derive(Debug)]
+pub(crate) struct Inbox<M, G, D> {
+    pub(crate) model: Option<Arc<M>>,
+    /// The revision of the newest model; 0 if there is none.
+    pub(crate) revision: Revision,
+    /// The changes since the loop last read the inbox. The loop has only a shared reference to the inbox, so it needs
+    /// the lock to take them out. The lock is held only for a move.
+    pending_changes: Mutex<PendingChanges<G, D>>,
+    /// The number of calls of `flush`.
+    pub(crate) flushes: u64,
+}
+
+impl<M, G: GroupKey, D> Inbox<M, G, D> {
+    pub(crate) fn empty() -> Self {
+        Self {
+            model: None,
+            revision: Revision::NONE,
+            pending_changes: Mutex::new(PendingChanges::new()),
+            flushes: 0,
+        }
+    }
+
+    fn next_revision(&mut self) -> Revision {
+        self.revision = self.revision.next();
+        self.revision
+    }
+
+    fn changes(&mut self) -> &mut PendingChanges<G, D> {
+        let pending_changes = self.pending_changes.get_mut();
+        unpoisoned(pending_changes)
+    }
+
+    pub(crate) fn take_changes(&self) -> PendingChanges<G, D> {
+        let mut pending_changes = lock(&self.pending_changes);
+        std::mem::replace(&mut pending_changes, PendingChanges::new())
+    }
+}
+
+/// The last report of each group that the loop translates.
+#[derive(Debug)]
+pub(crate) struct LastReports<G>(Mutex<HashMap<G, Last>>);
+
+#[derive(Clone, Debug)]
+struct Last {
+    report: Arc<PublishReport>,
+    /// The newest publication, and the newest revision that it contains. `report` may be about a later failure.
+    current: Option<(Generation, Revision)>,
+}
+
+impl<G: GroupKey> LastReports<G> {
+    pub(crate) fn new() -> Self {
+        Self(Mutex::new(HashMap::new()))
+    }
+
+    pub(crate) fn insert(&self, group: &G, report: Arc<PublishReport>) {
+        let current = report.outcome.generation().zip(Some(report.revision));
+        let mut reports = self.lock();
+        let current = current.or_else(|| reports.get(group)?.current);
+        let replaced = reports.insert(group.clone(), Last { report, current });
+        drop(reports);
+        drop(replaced);
+    }
+
+    pub(crate) fn remove(&self, group: &G) {
+        let removed = self.lock().remove(group);
+        drop(removed);
+    }
+
+    /// The newest publication of a group, if it contains all changes up to `revision` that affect the group.
+    fn publication(&self, group: &G, revision: Revision) -> Option<Generation> {
+        let reports = self.lock();
+        let last = reports.get(group)?;
+        let (generation, shown) = last.current?;
+        // The publication of a group that no later change affected has an older revision, and is still current.
+        let is_current = last.report.is_current() || shown >= revision;
+        is_current.then_some(generation)
+    }
+
+    fn last(&self, group: &G) -> Option<Arc<PublishReport>> {
+        Some(Arc::clone(&self.lock().get(group)?.report))
+    }
+
+    fn all(&self) -> BTreeMap<G, Arc<PublishReport>> {
+        let reports = self.lock();
+        let mut unsorted = Vec::with_capacity(reports.len());
+        for (group, last) in reports.iter() {
+            unsorted.push((group.clone(), Arc::clone(&last.report)));
+        }
+        // The loop needs this lock for each report, so the sorting happens without it.
+        drop(reports);
+        let mut sorted = BTreeMap::new();
+        sorted.extend(unsorted);
+        sorted
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<G, Last>> {
+        lock(&self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Outcome;
+
+    fn revision(number: u64) -> Revision {
+        (0..number).fold(Revision::NONE, |revision, _| revision.next())
+    }
+
+    fn report(number: u64, outcome: Outcome) -> Arc<PublishReport> {
+        Arc::new(PublishReport::new(revision(number), outcome))
+    }
+
+    #[test]
+    fn a_later_failure_does_not_invalidate_a_publication() {
+        let (reports, generation) = (LastReports::new(), Generation::default().next());
+        assert_eq!(reports.publication(&"a", revision(1)), None);
+        reports.insert(&"a", report(1, Outcome::NotTried));
+        assert_eq!(reports.publication(&"a", revision(1)), None);
+        reports.insert(&"a", report(2, Outcome::Published { generation }));
+        assert_eq!(reports.publication(&"a", revision(2)), Some(generation));
+        let unconcerned = reports.publication(&"a", revision(9));
+        assert_eq!(
+            unconcerned,
+            Some(generation),
+            "no later change affects the group"
+        );
+        reports.insert(&"a", report(4, Outcome::TranslateFailed("no".into())));
+        assert_eq!(reports.publication(&"a", revision(2)), Some(generation));
+        assert_eq!(reports.publication(&"a", revision(3)), None);
+    }
+}

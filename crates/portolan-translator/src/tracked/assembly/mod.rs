@@ -1,0 +1,407 @@
+//! The state of one group between two models. The job of the group owns the assembly, so the assembly needs no lock.
+//!
+//! A job calls [`Assembly::update`] with the new model. It then calls [`Assembly::snapshot`] and runs the checks, and repeats both
+//! after each [`Assembly::deny`]. The loop passes the outcome to [`Assembly::conclude`].
+
+pub(super) mod contents;
+pub(super) mod group_parts;
+pub(super) mod members;
+pub(super) mod piece_log;
+pub(super) mod unpublished;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use portolan_core::internal::lock;
+use portolan_core::well_known::{LISTENER, ROUTE};
+use portolan_core::{Generation, References, Resource, Snapshot};
+use portolan_references::pieces::{Piece, PieceChange, Pieces};
+
+use self::group_parts::GroupParts;
+use self::members::{Member, Members, Membership};
+use self::piece_log::PieceLog;
+use super::graph::evaluation::Evaluation;
+use super::graph::run::Run;
+use super::graph::{Graph, Instance, InstanceId};
+use super::isolation::Isolation;
+use super::isolation::denials::Objection;
+use super::isolation::inherited::Keep;
+use super::status::part_state::{PartState, Stage};
+use super::type_set::Types;
+use super::{PartError, Tables, key_of};
+use crate::Names;
+
+/// The status of a part with more readers counts whole types, so that its cost has a limit.
+const MAX_READERS: usize = 64;
+
+/// The number of failures in a report.
+const MAX_REPORTED: usize = 100;
+
+pub(crate) struct Assembly {
+    /// Identifies the assembly in the states of its parts.
+    number: u64,
+    graph: Arc<Graph>,
+    parts: GroupParts,
+    isolation: Isolation,
+    /// The parts whose state has changed since the watches were last notified.
+    touched: Vec<Arc<Instance>>,
+    /// The pieces that the last snapshot changes, for the log. `None` if they are unknown.
+    changed_pieces: Option<Vec<Piece>>,
+}
+
+impl Assembly {
+    pub(in crate::tracked) fn new(number: u64, graph: &Arc<Graph>, root: Arc<Instance>) -> Self {
+        Self {
+            number,
+            graph: Arc::clone(graph),
+            parts: GroupParts::new(root, &graph.pool),
+            isolation: Isolation::default(),
+            touched: Vec::new(),
+            changed_pieces: None,
+        }
+    }
+
+    /// Brings the parts up to date with a model. After an error the assembly is unusable.
+    pub(in crate::tracked) fn update(
+        &mut self,
+        tables: &Tables,
+        revision: u64,
+    ) -> Result<(), PartError> {
+        let parts = &mut self.parts;
+        let evaluation = Evaluation::new(&self.graph, tables, revision, &parts.root);
+        let members = &mut parts.members;
+        let former = members.update(&evaluation, &parts.root, &parts.unpublished)?;
+        for (id, old) in former {
+            self.apply_change(id, old.as_ref());
+        }
+        let conflicts_changed = self.parts.contents.finish();
+        // A conflict is a cause of holds, and even an edit that counts as unrelated can start or end one.
+        if conflicts_changed {
+            self.isolation.reconsider();
+        }
+        Ok(())
+    }
+
+    /// The snapshot to publish after `previous`.
+    ///
+    /// # Errors
+    /// The group has no good result to keep.
+    pub(crate) fn snapshot(
+        &mut self,
+        previous: Option<&Snapshot>,
+        references: &dyn References,
+    ) -> Result<Snapshot, PartError> {
+        self.changed_pieces = None;
+        let parts = &mut self.parts;
+        let next = self.isolation.snapshot(parts, previous, references)?;
+        // The log serves only to blame a named piece for a NACK, so a group without names skips the comparison.
+        if let Some(previous) = previous
+            && self.parts.log.has_names()
+        {
+            self.changed_pieces = Some(added_or_changed_pieces(previous, &next, references));
+        }
+        Ok(next)
+    }
+
+    /// Holds the pieces of the snapshot `checked` that the checks denied. Returns whether one of them is new.
+    pub(crate) fn deny(
+        &mut self,
+        objections: Vec<Objection>,
+        previous: Option<&Snapshot>,
+        checked: &Snapshot,
+        references: &dyn References,
+    ) -> bool {
+        self.isolation
+            .deny(objections, previous, checked, references)
+    }
+
+    /// Holds the pieces that `next` removes or replaces, if a failed part names them and they are older than this assembly. Returns
+    /// whether one of them is new.
+    pub(crate) fn keep_inherited(
+        &mut self,
+        keep: Keep,
+        previous: &Snapshot,
+        next: &Snapshot,
+        references: &dyn References,
+    ) -> bool {
+        let members = &self.parts.members;
+        self.isolation
+            .keep_inherited(keep, members, previous, next, references)
+    }
+
+    /// Forgets the holds and the findings, because their conditions may have changed.
+    pub(crate) fn reconsider(&mut self) {
+        self.isolation.reconsider();
+    }
+
+    /// Records the publication of the last snapshot, or the reason why there is none.
+    pub(in crate::tracked) fn conclude(&mut self, result: &Result<Generation, Arc<str>>) {
+        // The log comes first, because a status that sees the new generation must find it in the log.
+        if let Ok(generation) = result {
+            self.parts.log.add(*generation, self.changed_pieces.take());
+        }
+        let holds = self.isolation.holds();
+        let unpublished = &mut self.parts.unpublished;
+        unpublished.conclude(self.number, result, holds, &mut self.touched);
+        match result {
+            Ok(_) => self.isolation.note_publication(self.parts.built()),
+            // The findings concern a snapshot that was not published.
+            Err(_) => self.isolation.reconsider(),
+        }
+    }
+
+    /// The first failures behind the last snapshot.
+    pub(crate) fn failures(&self) -> Vec<PartError> {
+        let Some(holds) = self.isolation.holds() else {
+            return Vec::new();
+        };
+        holds.failures.iter().take(MAX_REPORTED).cloned().collect()
+    }
+
+    /// The first failures that a function has handled.
+    pub(crate) fn omissions(&self) -> Vec<PartError> {
+        let Some(holds) = self.isolation.holds() else {
+            return Vec::new();
+        };
+        let mut handled = BTreeSet::new();
+        for member in self.parts.members.with_errors() {
+            // A part whose caller passes the error on is not included either, but the report has that error among the failures.
+            if let Some(error) = member.run.error()
+                && !member.reach.is_included
+                && !holds.failures.contains(error)
+            {
+                handled.insert(error);
+            }
+        }
+        handled.into_iter().take(MAX_REPORTED).cloned().collect()
+    }
+
+    /// The assignments and secrets that do not follow the model.
+    pub(crate) fn frozen(&self, limit: usize) -> Names {
+        let mut keys = Vec::new();
+        if let Some(holds) = self.isolation.holds() {
+            keys.extend(holds.pieces.keys().map(Piece::key));
+            keys.extend(holds.reverted.keys().cloned());
+            keys.extend(holds.borrowed.keys().cloned());
+        }
+        for (fallback, _) in self.parts.members.fallbacks() {
+            keys.extend(fallback.run.resources.iter().map(key_of));
+        }
+        keys.retain(|(url, _)| Types::ENDPOINTS_AND_SECRETS.contains(url));
+        let names: BTreeSet<_> = keys.iter().map(|(_, name)| name).collect();
+        Names::of(names.len(), names.into_iter().take(limit))
+    }
+
+    /// Whether the last snapshot has a published listener or route that the group could not build again.
+    pub(crate) fn keeps_unit(&self) -> bool {
+        self.isolation.holds().is_some_and(|holds| holds.keeps_unit)
+    }
+
+    /// The error of the group's own function.
+    pub(crate) fn function_error(&self) -> Option<&PartError> {
+        self.parts.function_error()
+    }
+
+    /// The labels and the coverage, if the group's own function has set any.
+    pub(in crate::tracked) fn settings(&self) -> Option<&Snapshot> {
+        self.parts.root_run()?.settings.as_ref()
+    }
+
+    pub(crate) fn has_published(&self) -> bool {
+        self.isolation.has_published()
+    }
+
+    pub(in crate::tracked) fn number(&self) -> u64 {
+        self.number
+    }
+
+    pub(in crate::tracked) fn log(&self) -> &Arc<PieceLog> {
+        &self.parts.log
+    }
+
+    pub(in crate::tracked) fn members(&self) -> &Members {
+        &self.parts.members
+    }
+
+    /// The parts whose state has changed since the last call.
+    pub(in crate::tracked) fn take_touched(&mut self) -> Vec<Arc<Instance>> {
+        std::mem::take(&mut self.touched)
+    }
+
+    /// Replaces the resources and the state of a part that an update has visited. `old` is `None` if the part is new in the group.
+    fn apply_change(&mut self, id: InstanceId, old: Option<&Membership>) {
+        let new = self.parts.members.get(id).map(Member::membership);
+        let new = new.as_ref();
+        let Some(either) = new.or(old) else {
+            // The part joined and left the group within one update.
+            return;
+        };
+        let part = &either.run.part;
+        let unchanged = Unchanged::between(old, new);
+        if !unchanged.value || !unchanged.names {
+            self.isolation.note_new_value(&self.parts.members, id, old);
+        }
+
+        let before = old.and_then(Membership::included_run);
+        let after = new.and_then(Membership::included_run);
+        if !unchanged.result {
+            self.replace_resources(before, after);
+            self.parts.unpublished.add(part, before);
+        }
+        // A failed function of the group has no `after`, so the group keeps its labels and its coverage.
+        if let Some(after) = after
+            && Arc::ptr_eq(part, &self.parts.root)
+        {
+            let may_have_settings = before.is_none_or(|run| run.settings.is_some());
+            if may_have_settings || after.settings.is_some() {
+                self.parts.contents.set_settings(after.settings.as_ref());
+            }
+        }
+
+        if new.is_some_and(|new| !new.run.names.is_empty()) {
+            self.parts.log.note_names();
+        }
+        self.touched.push(Arc::clone(part));
+        self.replace_state(part, unchanged);
+    }
+
+    fn replace_resources(&mut self, before: Option<&Arc<Run>>, after: Option<&Arc<Run>>) {
+        let removed = resources_only_in(before, after);
+        let added = resources_only_in(after, before);
+        self.isolation.note_new_resources(&removed, &added);
+        for resource in removed {
+            self.parts.contents.remove(resource);
+        }
+        for resource in added {
+            self.parts.contents.add(resource);
+        }
+    }
+
+    fn replace_state(&self, part: &Instance, unchanged: Unchanged) {
+        let member = self.parts.members.get(part.id());
+        let new = member.map(|member| self.state_of(member));
+        let mut states = lock(&part.states);
+        let old = states.remove(&self.number);
+        if let Some(mut new) = new {
+            // A function that ran again with an equal result needs no new ACK.
+            if let Some(old) = &old {
+                if unchanged.value {
+                    new.value_since = old.value_since;
+                }
+                if unchanged.result {
+                    new.stage = old.stage.clone();
+                }
+            }
+            states.insert(self.number, new);
+        }
+        // Dropping a run can drop a value of the user, which must not happen under the lock.
+        drop(states);
+        drop(old);
+    }
+
+    /// The state of a member whose result is new.
+    fn state_of(&self, member: &Member) -> PartState {
+        let stage = if member.reach.is_included {
+            Stage::Waiting
+        } else {
+            Stage::Unused
+        };
+        PartState {
+            run: Arc::clone(&member.run),
+            consumers: member.reach.consumers,
+            readers: self.readers_of(member),
+            stage,
+            value_since: None,
+        }
+    }
+
+    /// The parts that read the value of a member. `None` if there are more than [`MAX_READERS`].
+    fn readers_of(&self, member: &Member) -> Option<Arc<[Arc<Instance>]>> {
+        let mut readers = Vec::new();
+        for reader in self.parts.members.get_all(member.readers()) {
+            if readers.len() == MAX_READERS {
+                return None;
+            }
+            readers.push(Arc::clone(&reader.run.part));
+        }
+        Some(readers.into())
+    }
+}
+
+impl Drop for Assembly {
+    /// A part owns its states, a state owns a run, and a run owns its part. Removing the states ends this cycle.
+    fn drop(&mut self) {
+        for member in self.parts.members.iter() {
+            let state = lock(&member.run.part.states).remove(&self.number);
+            drop(state);
+        }
+    }
+}
+
+impl fmt::Debug for Assembly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Assembly")
+            .field("parts", &self.parts.members.iter().len())
+            .finish_non_exhaustive()
+    }
+}
+
+/// The aspects of a part that an update has left as they were.
+#[derive(Clone, Copy, Default)]
+struct Unchanged {
+    /// The value or the error.
+    value: bool,
+    /// The names of its pieces, and the error because of which it repeats a last good run.
+    names: bool,
+    /// The value or the error, and the resources.
+    result: bool,
+}
+
+impl Unchanged {
+    fn between(old: Option<&Membership>, new: Option<&Membership>) -> Self {
+        let (Some(old), Some(new)) = (old, new) else {
+            return Self::default();
+        };
+        if old.is_included != new.is_included {
+            // The group gains or loses the resources, even if the run is the same.
+            return Self::default();
+        }
+        Self {
+            value: old.run.outcome.equals(&new.run.outcome),
+            names: old.run.names == new.run.names
+                && old.run.fallback_cause == new.run.fallback_cause,
+            result: old.run.has_result_of(&new.run),
+        }
+    }
+}
+
+/// The resources of `run` that `other` lacks, or has with another content.
+fn resources_only_in<'a>(run: Option<&'a Arc<Run>>, other: Option<&Arc<Run>>) -> Vec<&'a Resource> {
+    let Some(run) = run else {
+        return Vec::new();
+    };
+    let all = run.resources.iter();
+    match other {
+        Some(other) => all.filter(|resource| !other.has(resource)).collect(),
+        None => all.collect(),
+    }
+}
+
+/// The pieces of route configurations and listeners that a node can NACK in `next`.
+fn added_or_changed_pieces(
+    previous: &Snapshot,
+    next: &Snapshot,
+    references: &dyn References,
+) -> Vec<Piece> {
+    let change = Pieces::new(previous, next, references);
+    let mut pieces = Vec::new();
+    for url in [ROUTE, LISTENER] {
+        for (piece, how) in change.changed(&url) {
+            if how != PieceChange::Removed {
+                pieces.push(piece);
+            }
+        }
+    }
+    pieces
+}

@@ -1,0 +1,210 @@
+//! Finds the pieces that the findings of the checks concern.
+//!
+//! For example, a finding at `virtual_hosts[3].routes[0]` of a route configuration reports a missing cluster. It denies the fourth
+//! virtual host. If this host has not changed, the edit must have removed the cluster, so this removal is recorded as the cause.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use portolan_core::well_known::{LISTENER, ROUTE, SECRET};
+use portolan_core::{References, Resource, Snapshot};
+use portolan_references::pieces::{Piece, Pieces};
+
+use crate::tracked::Key;
+use crate::tracked::assembly::contents::entry;
+
+/// The pieces that the checks have denied, in all rounds since the last [`clear`](Self::clear).
+#[derive(Default)]
+pub(crate) struct Denials(BTreeMap<Piece, Denial>);
+
+/// The reason why a piece is denied.
+pub(crate) struct Denial {
+    /// The text of the first finding.
+    pub(crate) text: String,
+    /// The changes that caused the findings, if the piece itself has not changed.
+    pub(crate) causes: Vec<Piece>,
+}
+
+impl Denials {
+    /// Adds the findings for the snapshot `checked`. Returns whether a piece or a cause is new. Otherwise a further round would check the
+    /// same snapshot again.
+    pub(crate) fn add(
+        &mut self,
+        objections: Vec<Objection>,
+        previous: Option<&Snapshot>,
+        checked: &Snapshot,
+        references: &dyn References,
+    ) -> bool {
+        let empty = Snapshot::empty();
+        let change = Pieces::new(previous.unwrap_or(&empty), checked, references);
+        // In a change from nothing, the new needs of a piece are all its needs.
+        let from_nothing = Pieces::new(&empty, checked, references);
+        let mut has_news = false;
+        for objection in objections {
+            let Some(resource) = entry(checked, &objection.resource) else {
+                continue;
+            };
+            for (piece, text) in objection.denied_pieces(resource, &change, &from_nothing) {
+                let causes = objection.causes(&piece, &change);
+                has_news |= self.add_piece(piece, text, causes);
+            }
+        }
+        has_news
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn contains(&self, piece: &Piece) -> bool {
+        self.0.contains_key(piece)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Piece, &Denial)> {
+        self.0.iter()
+    }
+
+    /// Returns whether the piece or one of the causes is new.
+    fn add_piece(&mut self, piece: Piece, text: String, causes: Vec<Piece>) -> bool {
+        let mut has_news = false;
+        let denial = match self.0.entry(piece) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                has_news = true;
+                new.insert(Denial {
+                    text,
+                    causes: Vec::new(),
+                })
+            }
+        };
+        for cause in causes {
+            if !denial.causes.contains(&cause) {
+                has_news = true;
+                denial.causes.push(cause);
+            }
+        }
+        has_news
+    }
+}
+
+/// A finding that denies a snapshot.
+pub(crate) struct Objection {
+    pub(crate) resource: Key,
+    /// The path to the field. Empty for the whole resource.
+    pub(crate) path: String,
+    pub(crate) text: String,
+    /// The resource that the field refers to, if it is missing.
+    pub(crate) missing: Option<Key>,
+}
+
+impl Objection {
+    /// The pieces of `resource` that the finding denies, each with the text for its part.
+    fn denied_pieces(
+        &self,
+        resource: &Resource,
+        change: &Pieces<'_>,
+        from_nothing: &Pieces<'_>,
+    ) -> Vec<(Piece, String)> {
+        let piece = Piece::at(resource, &self.path);
+        let mut denied = Vec::new();
+        // The finding is at the later one of two claimants, which may be the one that had the domain before.
+        if self.is_duplicate() {
+            denied = new_claimants(&piece, change);
+        }
+        if denied.is_empty() {
+            denied.push((piece.clone(), self.text_for(&piece)));
+        }
+        // The checks report only the first reference of a resource to a missing one. Each further host would cost a round.
+        if let Some((url, name)) = &self.missing
+            && piece.member.is_some()
+        {
+            let target = Piece::whole(url, name.clone());
+            let full_name = url.message_name();
+            let kind = full_name.rsplit('.').next().unwrap_or(full_name);
+            for other in Piece::members(resource) {
+                if from_nothing.new_needs(&other).contains(&target) {
+                    let text = format!("{other}: there is no {kind} {name:?}");
+                    denied.push((other, text));
+                }
+            }
+        }
+        denied
+    }
+
+    /// Whether two virtual hosts have one domain, or two filter chains one match.
+    fn is_duplicate(&self) -> bool {
+        let Some((_, field)) = self.path.split_once("].") else {
+            return false;
+        };
+        let (url, _) = &self.resource;
+        (*url == ROUTE && field.starts_with("domains["))
+            || (*url == LISTENER && field == "filter_chain_match")
+    }
+
+    /// The text with the name of the piece instead of its position, which depends on the other tenants.
+    fn text_for(&self, piece: &Piece) -> String {
+        let position = self.path.split('.').next().unwrap_or_default();
+        match self.text.split_once(position) {
+            Some((_, rest)) if piece.member.is_some() => format!("{piece}{rest}"),
+            _ => self.text.clone(),
+        }
+    }
+
+    /// The changes because of which an unchanged piece is denied. Holding the piece itself would not end the finding.
+    fn causes(&self, piece: &Piece, change: &Pieces<'_>) -> Vec<Piece> {
+        if change.is_changed(piece) {
+            return Vec::new();
+        }
+        let mut causes = if let Some((url, name)) = &self.missing {
+            // The edit has removed the target.
+            vec![Piece::whole(url, name.clone())]
+        } else if piece.type_url == LISTENER && piece.member.is_none() {
+            // Another listener may have taken the address.
+            colliding_listeners(piece, change)
+        } else {
+            Vec::new()
+        };
+        // A store can omit secrets, so a removed secret can be missing from both snapshots.
+        causes.retain(|cause| change.is_changed(cause) || cause.type_url == SECRET);
+        causes
+    }
+}
+
+/// A listener, and the changed listeners that exchange addresses with it.
+fn colliding_listeners(listener: &Piece, change: &Pieces<'_>) -> Vec<Piece> {
+    let mut listeners = Vec::new();
+    for (piece, _) in change.changed(&LISTENER) {
+        if piece.member.is_none() {
+            listeners.push(piece);
+        }
+    }
+    listeners.push(listener.clone());
+    for unit in change.units(&listeners, |url| *url == LISTENER) {
+        if unit.contains(listener) {
+            return unit;
+        }
+    }
+    Vec::new()
+}
+
+/// The claimants that did not have a duplicate domain or match before. The text does not name the owner, which may be another tenant.
+fn new_claimants(piece: &Piece, change: &Pieces<'_>) -> Vec<(Piece, String)> {
+    let mut claimants = Vec::new();
+    for (claimant, name) in change.usurpers(&piece.resource()) {
+        let text = match name {
+            Some(name) if claimant.type_url == LISTENER => {
+                format!(
+                    "{claimant}: another filter chain matches the same connections for {name:?}"
+                )
+            }
+            Some(name) => format!("{claimant}: another virtual host has the domain {name:?}"),
+            None => format!("{claimant}: another filter chain matches the same connections"),
+        };
+        claimants.push((claimant, text));
+    }
+    claimants
+}

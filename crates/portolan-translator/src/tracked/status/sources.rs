@@ -1,0 +1,284 @@
+//! Combines the state of a part in each group with the answers of the nodes.
+//!
+//! For each group, a failed or held part yields its error or its reason. A published part yields a [`Subject`]: its resources, and the
+//! pieces that its value is in. The delivery tracker counts the nodes that have ACKed or NACKed these.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use portolan_core::internal::lock;
+use portolan_core::{GroupKey, Resource, Snapshot, SnapshotWriter, Withheld};
+use portolan_references::pieces::Piece;
+
+use super::part_state::{HoldCause, PartState, Stage};
+use super::touched_keys::Cover;
+use crate::delivery_tracker::{Culprit, Evidence, Subject, Window};
+use crate::tracked::assembly::contents::entry;
+use crate::tracked::assembly::piece_log::PieceLog;
+use crate::tracked::part::FunctionId;
+use crate::tracked::type_set::Types;
+use crate::tracked::{Groups, Key, Part, PartError, PartStatus, Tables, key_of};
+use crate::{DeliveryTracker, Publisher};
+
+impl<G: GroupKey, D> Publisher<Tables, G, D> {
+    /// The state of a part after the last translation of each group. To include all earlier edits, [`flush`](Self::flush) first.
+    /// A part runs only for groups that have nodes or are [registered](Self::serve_group).
+    ///
+    /// The cost depends on the nodes that have the part. To follow many parts, call [`watch_parts`](Self::watch_parts). Nodes are
+    /// counted only if the loop has a [tracker](crate::PublishLoopBuilder::with_tracker), as that of a `ControlPlane` does.
+    #[must_use]
+    pub fn part_status<T>(&self, part: Part<T>, key: &str) -> PartStatus
+    where
+        T: PartialEq + Send + Sync + 'static,
+    {
+        self.status_of(part.id(), key, Cover::Part)
+    }
+
+    /// Like [`part_status`](Self::part_status), for the part together with all that it includes or reads, directly or not: for example
+    /// a host with its routes, backends and certificate. A node counts as ACKed if it has the resources of all. The error is the
+    /// nearest one, even if a function has handled it.
+    #[must_use]
+    pub fn part_status_with_includes<T>(&self, part: Part<T>, key: &str) -> PartStatus
+    where
+        T: PartialEq + Send + Sync + 'static,
+    {
+        self.status_of(part.id(), key, Cover::Includes)
+    }
+
+    fn status_of(&self, function: FunctionId, key: &str, cover: Cover) -> PartStatus {
+        let (Some(groups), Some(stages)) = (self.board.tracked(), self.stages()) else {
+            return PartStatus::default();
+        };
+        let sources = StatusSources {
+            groups: &groups,
+            cache: &*stages.writer,
+            tracker: self.tracker.as_deref(),
+        };
+        sources.status(function, key, cover)
+    }
+}
+
+pub(crate) struct StatusSources<'a, G: GroupKey> {
+    pub(crate) groups: &'a Groups<G>,
+    pub(crate) cache: &'a dyn SnapshotWriter<G>,
+    pub(crate) tracker: Option<&'a DeliveryTracker<G>>,
+}
+
+impl<G: GroupKey> StatusSources<'_, G> {
+    pub(crate) fn status(&self, function: FunctionId, key: &str, cover: Cover) -> PartStatus {
+        let mut status = PartStatus::default();
+        let Some(function) = self.groups.graph.find(function) else {
+            return status;
+        };
+        let Some(part) = function.find(key) else {
+            return status;
+        };
+        // The same state must give the same examples of errors, or a caller would keep rewriting its object.
+        let states = BTreeMap::from_iter(lock(&part.states).clone());
+        for (number, state) in states {
+            let Some((group, log)) = self.groups.group(number) else {
+                continue;
+            };
+            status.groups += 1;
+            let covered = match cover {
+                Cover::Part => vec![state],
+                Cover::Includes => state.with_parts_below(number),
+            };
+            let subjects = subjects(&covered, number, &mut status);
+            let model = self.cache.get(&group).unwrap_or_else(Snapshot::empty);
+            let mut result = PublishedResult {
+                subjects: subjects.as_deref().unwrap_or_default(),
+                model: &model,
+                log: &log,
+                lacking: BTreeSet::new(),
+            };
+            if subjects.is_some()
+                && let Some(withheld) = self.cache.withheld(&group)
+            {
+                result.note_withheld(withheld, &mut status);
+            }
+            if let Some(tracker) = self.tracker {
+                tracker.count(&group, subjects.as_deref(), &result, &mut status);
+            }
+        }
+        status
+    }
+}
+
+/// Adds the first error and the first reason to the status. Returns the results if all are published.
+///
+/// `covered` starts with the part whose status is requested.
+fn subjects<'a>(
+    covered: &'a [PartState],
+    assembly: u64,
+    status: &mut PartStatus,
+) -> Option<Vec<Subject<'a>>> {
+    let mut subjects = Vec::new();
+    let mut are_all_published = true;
+    for (at, state) in covered.iter().enumerate() {
+        if let Some(error) = error_of(state) {
+            status.error.get_or_insert_with(|| error.clone());
+            are_all_published = false;
+            continue;
+        }
+        // The value of a part below matters only as far as it is in the result of a part above.
+        let is_requested_part = at == 0;
+        if !is_requested_part && state.run.resources.is_empty() {
+            continue;
+        }
+        match &state.stage {
+            Stage::Published(since) => {
+                let (consumers, places) = if is_requested_part {
+                    (state.consumers, state.places(assembly, *since))
+                } else {
+                    (Types::default(), Some(Vec::new()))
+                };
+                subjects.push(Subject {
+                    since: *since,
+                    resources: &state.run.resources,
+                    consumers,
+                    places,
+                });
+            }
+            Stage::Held(held) => {
+                if let HoldCause::Waits(reason) = &held.cause {
+                    status.withheld.get_or_insert_with(|| Arc::clone(reason));
+                }
+                are_all_published = false;
+            }
+            Stage::Unused => {
+                let reason = "the function that reads its value has failed";
+                status.withheld.get_or_insert_with(|| reason.into());
+                are_all_published = false;
+            }
+            Stage::Waiting => are_all_published = false,
+        }
+    }
+    are_all_published.then_some(subjects)
+}
+
+/// The error of the function, or else the finding for a piece of the part.
+fn error_of(state: &PartState) -> Option<&PartError> {
+    if let Some(error) = state.run.error() {
+        return Some(error);
+    }
+    if let Stage::Held(held) = &state.stage
+        && let HoldCause::Failed(error) = &held.cause
+    {
+        return Some(error);
+    }
+    None
+}
+
+/// The results of a status in one group.
+struct PublishedResult<'a> {
+    subjects: &'a [Subject<'a>],
+    model: &'a Snapshot,
+    log: &'a PieceLog,
+    /// The nodes from which steering withholds a result.
+    lacking: BTreeSet<String>,
+}
+
+impl PublishedResult<'_> {
+    /// Finds the nodes that lack a result because of a rollback, a rollout or a quarantine, and adds the reason to the status.
+    fn note_withheld(&mut self, withheld: Withheld, status: &mut PartStatus) {
+        for (node, served) in withheld.nodes {
+            if !self.is_in(&served) {
+                self.lacking.insert(node);
+            }
+        }
+        if self.lacking.is_empty() || status.withheld.is_some() {
+            return;
+        }
+        let own_pieces = self.pieces();
+        let mut is_foreign_quarantine = false;
+        for (url, name, member, text) in withheld.quarantined {
+            let mut quarantined = Piece::whole(&url, name);
+            quarantined.member = member;
+            if own_pieces.contains(&quarantined) || own_pieces.contains(&quarantined.resource()) {
+                status.withheld = Some(text.into());
+                return;
+            }
+            is_foreign_quarantine |= text == withheld.reason;
+        }
+        // A tenant reads the status of a named piece, and the text of a quarantine can quote the NACK of another tenant's piece.
+        let is_named = own_pieces.iter().any(|piece| piece.member.is_some());
+        status.withheld = if is_foreign_quarantine && is_named {
+            Some("it must wait for the end of another part's quarantine".into())
+        } else {
+            Some(withheld.reason.into())
+        };
+    }
+
+    /// The resources of the results, and the pieces that their values are in.
+    fn pieces(&self) -> Vec<Piece> {
+        let mut pieces = Vec::new();
+        for subject in self.subjects {
+            pieces.extend(subject.resources.iter().map(Piece::of));
+            for place in subject.places.iter().flatten() {
+                pieces.push(place.piece.clone());
+            }
+        }
+        pieces
+    }
+
+    fn is_subject_in(&self, subject: &Subject<'_>, served: &Snapshot) -> bool {
+        if !subject
+            .resources
+            .iter()
+            .all(|own| has_resource(served, own))
+        {
+            return false;
+        }
+        if let Some(places) = &subject.places {
+            return places
+                .iter()
+                .all(|place| self.is_piece_in(&place.piece, served));
+        }
+        // Without places, each difference in a type that the value can be in counts.
+        for (url, set) in self.model.sets() {
+            if subject.consumers.contains(url)
+                && !served
+                    .set(url)
+                    .is_some_and(|theirs| theirs.same_content(set))
+            {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether `served` has the model's version of a piece.
+    fn is_piece_in(&self, piece: &Piece, served: &Snapshot) -> bool {
+        if let Some(resource) = entry(self.model, &piece.key())
+            && has_resource(served, resource)
+        {
+            return true;
+        }
+        // The resource can differ only in the virtual hosts or filter chains of other parts.
+        piece.member.is_some() && !self.log.differing(served, self.model).contains(piece)
+    }
+}
+
+impl Evidence for PublishedResult<'_> {
+    fn has_names(&self) -> bool {
+        self.log.has_names()
+    }
+
+    fn is_withheld_from(&self, node: &str) -> bool {
+        self.lacking.contains(node)
+    }
+
+    fn is_in(&self, served: &Snapshot) -> bool {
+        let mut subjects = self.subjects.iter();
+        subjects.all(|subject| self.is_subject_in(subject, served))
+    }
+
+    fn culprit(&self, resource: &Key, window: Window) -> Culprit {
+        self.log.culprit(resource, window, self.model)
+    }
+}
+
+fn has_resource(served: &Snapshot, resource: &Resource) -> bool {
+    entry(served, &key_of(resource)).is_some_and(|theirs| theirs.same_content(resource))
+}

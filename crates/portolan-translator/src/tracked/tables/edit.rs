@@ -1,0 +1,75 @@
+use portolan_core::GroupKey;
+
+use crate::tracked::Tables;
+use crate::{BoxError, Change, Closed, PublishError, Publisher, Reports, Revision};
+
+impl<G: GroupKey, D> Publisher<Tables, G, D> {
+    /// Changes the newest model, and waits like [`publish`](Self::publish). The reports contain the groups that the edit affects.
+    ///
+    /// The first edit starts with empty tables and ends the wait of connected nodes, so it must add the complete model. Edits are
+    /// atomic and run one at a time; `edit` must not block or call the publisher, and if it panics, the model stays as it was. A
+    /// model from `publish` or [`follow`](Self::follow) replaces all tables, and with them earlier edits. Keep constant tables in the
+    /// [settings](crate::tracked::Tracked::with_settings).
+    ///
+    /// # Errors
+    /// Like [`publish`](Self::publish). A failed part is no error if its group has published everything else, because the edit
+    /// may concern another object. See [`PublishReport::failed_parts`](crate::PublishReport::failed_parts) and
+    /// [`part_status`](Self::part_status).
+    pub async fn edit(
+        &self,
+        edit: impl FnOnce(&mut Tables),
+    ) -> Result<Reports<G>, PublishError<G>> {
+        self.reports_since(self.queue_edit(Change::config(), edit)?)
+            .await
+    }
+
+    /// Like [`edit`](Self::edit), without waiting. Pass `Change::config()`, or a change that is [urgent](Change::urgent) or
+    /// [allows a mass deletion](Change::allow_mass_deletion). The loop itself finds the affected groups and the debounce.
+    ///
+    /// # Errors
+    /// Returns [`Closed`] if the loop has ended.
+    pub fn queue_edit(
+        &self,
+        change: Change<G, D>,
+        edit: impl FnOnce(&mut Tables),
+    ) -> Result<Revision, Closed> {
+        let _writing = self.lock_model();
+        let mut tables = self.tables().unwrap_or_default();
+        edit(&mut tables);
+        self.replace_model(tables.into(), change)
+    }
+
+    /// Like [`edit`](Self::edit), for a function that can fail, for example while it parses its second object.
+    ///
+    /// # Errors
+    /// Returns [`PublishError::EditFailed`] with the error of the function. The model then has none of its writes, and a first edit
+    /// has not ended the wait of the nodes. Otherwise like [`edit`](Self::edit).
+    pub async fn try_edit(
+        &self,
+        edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
+    ) -> Result<Reports<G>, PublishError<G>> {
+        let revision = self.try_queue_edit(Change::config(), edit)?;
+        self.reports_since(revision).await
+    }
+
+    /// Like [`queue_edit`](Self::queue_edit), for a function that can fail.
+    ///
+    /// # Errors
+    /// Returns [`PublishError::EditFailed`] like [`try_edit`](Self::try_edit), and [`PublishError::Closed`] if the loop has ended.
+    pub fn try_queue_edit(
+        &self,
+        change: Change<G, D>,
+        edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
+    ) -> Result<Revision, PublishError<G>> {
+        let _writing = self.lock_model();
+        let mut tables = self.tables().unwrap_or_default();
+        edit(&mut tables).map_err(|error| PublishError::EditFailed(error.into()))?;
+        Ok(self.replace_model(tables.into(), change)?)
+    }
+
+    /// The newest model, which the loop may not have translated yet. `None` before the first one.
+    #[must_use]
+    pub fn tables(&self) -> Option<Tables> {
+        self.inbox.borrow().model.as_deref().cloned()
+    }
+}
