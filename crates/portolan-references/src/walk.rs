@@ -1,4 +1,9 @@
 //! Finds the references in an encoded message, by the table in `schema/`.
+//!
+//! The table lists only the fields that can lead to a reference, so the walk skips all others without decoding them. In a route
+//! configuration, it enters `virtual_hosts[0]`, `routes[2]` and `route`, and finds that `cluster` holds the name of a cluster. It
+//! notes the reference with these steps as its path. A message that requests a resource through a `ConfigSource`, such as `rds`, has
+//! a [`Discovers`] in the table instead.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -30,7 +35,8 @@ pub(super) struct Walk<'a> {
     found: ReferenceCollector<'a>,
     /// Whether a route may choose its cluster at run time.
     may_choose_cluster: bool,
-    way: Vec<Step<'a>>,
+    /// The steps from the resource to the current position.
+    path: Vec<Step<'a>>,
     /// Whether requests fail without the clusters at the current position.
     needed: bool,
     /// Whether the client accepts the resource without the clusters of its mirrors.
@@ -39,10 +45,17 @@ pub(super) struct Walk<'a> {
     in_mirror: bool,
     /// Whether the current field is the name of a weighted cluster with the weight 0.
     has_zero_weight: bool,
-    /// Set inside the filter chain matcher of a listener with FCDS: the source of chains, and the names of inline chains.
-    chains: Option<(Through, BTreeSet<&'a [u8]>)>,
+    /// Set inside the filter chain matcher of a listener with FCDS.
+    chains: Option<Chains<'a>>,
     /// Set inside an on-demand certificate selector: the source of its secrets.
     secrets: Option<Through>,
+}
+
+/// The places from which a listener with FCDS takes the filter chains that its matcher names.
+struct Chains<'a> {
+    source: Through,
+    /// The names of the chains that the listener contains.
+    inline: BTreeSet<&'a [u8]>,
 }
 
 /// The `ConfigSource` of a reference.
@@ -64,13 +77,14 @@ pub(super) fn facts(
     } else {
         0
     };
+    let has_optional_mirrors = *type_url == VIRTUAL_HOST
+        || (*type_url == ROUTE && !is_on(body, schema::VALIDATE_CLUSTERS.1)?);
     let mut walk = Walk {
         found: ReferenceCollector::with_capacity(expected),
         may_choose_cluster: false,
-        way: Vec::new(),
+        path: Vec::new(),
         needed: false,
-        has_optional_mirrors: *type_url == VIRTUAL_HOST
-            || (*type_url == ROUTE && !is_on(body, schema::VALIDATE_CLUSTERS.1)?),
+        has_optional_mirrors,
         in_mirror: false,
         has_zero_weight: false,
         chains: None,
@@ -89,22 +103,28 @@ pub(super) fn facts(
 
 impl<'a> Walk<'a> {
     fn message(&mut self, message: &'static Message, body: &'a [u8]) -> Result<(), Malformed> {
-        if self.way.len() > MAX_DEPTH {
+        if self.path.len() > MAX_DEPTH {
             return Ok(());
         }
         if let Some(discovers) = &message.discovers {
             self.discover(discovers, body)?;
         }
+        // The number of values so far of each field, which is the index of its next element.
         let mut seen = [0_u32; schema::MAX_FIELDS];
         for field in protobuf::fields(body) {
             let (number, Value::Bytes(value)) = field? else {
                 continue;
             };
             self.may_choose_cluster |= schema::chooses_cluster(message, number);
-            let Some(at) = message.fields.iter().position(|f| f.number == number) else {
+            let Some(at) = message
+                .fields
+                .iter()
+                .position(|known| known.number == number)
+            else {
                 continue;
             };
             let field = &message.fields[at];
+            // The flags describe the position, so they must not outlast this field, even after an error.
             let outside = self.needed;
             self.needed |= is_needed(field.needed, body)?;
             self.in_mirror =
@@ -144,50 +164,67 @@ impl<'a> Walk<'a> {
         step: Step<'a>,
         value: &'a [u8],
     ) -> Result<(), Malformed> {
-        let depth = self.way.len();
-        self.way.push(step);
+        let depth = self.path.len();
+        self.path.push(step);
         let walked = match holds {
-            Holds::Name(target, strength) => wire::text(value).map(|name| {
-                let strength = if self.needed {
-                    Strength::Hard
-                } else {
-                    *strength
-                };
-                self.find(target, name.into(), strength, None, None);
-            }),
-            Holds::SelectedSecret => wire::text(value).map(|name| {
-                if self.secrets.is_some() {
-                    self.find(
-                        const { &SECRET },
-                        name.into(),
-                        Strength::Soft,
-                        self.secrets,
-                        None,
-                    );
-                }
-            }),
+            Holds::Name(target, strength) => self.name(target, *strength, value),
+            Holds::SelectedSecret => self.selected_secret(value),
             Holds::Message(message) => self.message(message, value),
             Holds::Any | Holds::Entry(_) => self.any(value),
         };
-        self.way.truncate(depth);
+        self.path.truncate(depth);
         walked
+    }
+
+    fn name(
+        &mut self,
+        target: &'static TypeUrl,
+        strength: Strength,
+        value: &'a [u8],
+    ) -> Result<(), Malformed> {
+        let name = wire::text(value)?;
+        let strength = if self.needed {
+            Strength::Hard
+        } else {
+            strength
+        };
+        self.find(target, name.into(), strength, None, None);
+        Ok(())
+    }
+
+    fn selected_secret(&mut self, value: &'a [u8]) -> Result<(), Malformed> {
+        let name = wire::text(value)?;
+        // The selector has no source if its secrets come from no management server.
+        if let Some(source) = self.secrets {
+            self.find(
+                const { &SECRET },
+                name.into(),
+                Strength::Soft,
+                Some(source),
+                None,
+            );
+        }
+        Ok(())
     }
 
     /// Unknown and invalid messages have no references.
     fn any(&mut self, any: &'a [u8]) -> Result<(), Malformed> {
         let url = wire::get_text(any, 1)?;
         let value = wire::get_bytes(any, 2)?.unwrap_or_default();
-        let name = url.rsplit_once('/').map_or("", |(_, name)| name);
+        let Some((_, name)) = url.rsplit_once('/') else {
+            return Ok(());
+        };
         if name == "google.protobuf.StringValue" {
             return self.chain_action(value);
         }
         let Some(message) = schema::in_any(name) else {
             return Ok(());
         };
-        if let Some(Step::Field(_)) = self.way.last() {
-            self.way.pop();
+        // In a path, the type of the message replaces the name of a single field such as `typed_config`.
+        if let Some(Step::Field(_)) = self.path.last() {
+            self.path.pop();
         }
-        self.way.push(Step::Typed(message));
+        self.path.push(Step::Typed(message));
         let before = self.found.count();
         let walked = if std::ptr::eq(message, &schema::ON_DEMAND_SELECTOR) {
             self.selector(value)
@@ -210,10 +247,10 @@ impl<'a> Walk<'a> {
         walked
     }
 
-    /// Reads the `ConfigSource` at the end of `way`. Returns `None` if it names no management server.
+    /// Reads the `ConfigSource` at the end of `fields`. Returns `None` if it names no management server.
     fn through(
         &mut self,
-        way: &[At],
+        fields: &[At],
         config_source: &'a [u8],
     ) -> Result<Option<Through>, Malformed> {
         let own_stream = match supplier(config_source)? {
@@ -222,11 +259,13 @@ impl<'a> Walk<'a> {
             Supplier::Elsewhere => return Ok(None),
         };
         if own_stream {
-            let outside = self.way.len();
-            self.way
-                .extend(way.iter().map(|At(field, _)| Step::Field(field)));
+            // The client reaches a named server through a cluster, which is a reference too.
+            let outside = self.path.len();
+            for At(field, _) in fields {
+                self.path.push(Step::Field(field));
+            }
             let walked = self.message(&schema::NAMED_SERVER, config_source);
-            self.way.truncate(outside);
+            self.path.truncate(outside);
             walked?;
         }
         let source = SourceId::of(config_source);
@@ -249,19 +288,23 @@ impl<'a> Walk<'a> {
                 inline.extend(wire::get_bytes(chain, schema::CHAIN_NAME.1)?);
             }
         }
-        self.chains = Some((through, inline));
-        self.way.push(Step::Field(schema::CHAIN_MATCHER.0));
+        self.chains = Some(Chains {
+            source: through,
+            inline,
+        });
+        self.path.push(Step::Field(schema::CHAIN_MATCHER.0));
         let matcher = descend(listener, &[schema::CHAIN_MATCHER])?;
         self.message(&schema::MATCHER, matcher.unwrap_or_default())
     }
 
     /// Reads a `StringValue`, which is the name of a chain in the matcher of a listener.
     fn chain_action(&mut self, value: &'a [u8]) -> Result<(), Malformed> {
-        let Some((through, inline)) = &self.chains else {
+        let Some(chains) = &self.chains else {
             return Ok(());
         };
-        let (through, name) = (*through, wire::get_bytes(value, 1)?.unwrap_or_default());
-        if !inline.contains(name) {
+        let through = chains.source;
+        let name = wire::get_bytes(value, 1)?.unwrap_or_default();
+        if !chains.inline.contains(name) {
             let name = wire::text(name)?.into();
             self.find(
                 const { &FILTER_CHAIN },
@@ -284,6 +327,7 @@ impl<'a> Walk<'a> {
         let Some(through) = self.through(discovers.source, config_source)? else {
             return Ok(());
         };
+        // `leaf` is the last step of the path: the field that has the name.
         let given = wire::text(descend(body, discovers.named)?.unwrap_or_default())?;
         let (name, leaf) = match discovers.unnamed {
             _ if !given.is_empty() => (given, Some(discovers.path)),
@@ -302,6 +346,7 @@ impl<'a> Walk<'a> {
         } else {
             Strength::Hard
         };
+        // A name that ends in `/*` is a glob of single resources. Any other name is that of a list of them.
         let target = match discovers.list {
             Some(list) if !name.ends_with("/*") => list,
             _ => &discovers.target,
@@ -331,7 +376,7 @@ impl<'a> Walk<'a> {
             source: through.map(|through| through.source),
         };
         self.found
-            .add(found, |text| field_path::write(&self.way, leaf, text));
+            .add(found, |text| field_path::write(&self.path, leaf, text));
     }
 }
 
@@ -357,16 +402,18 @@ fn supplier(config_source: &[u8]) -> Result<Supplier, Malformed> {
     let mut supplier = Supplier::Elsewhere;
     for field in protobuf::fields(config_source) {
         let (number, _) = field?;
-        let mut specifiers = schema::CONFIG_SOURCE.iter();
-        if let Some((_, specified)) = specifiers.find(|(at, _)| at.1 == number) {
-            supplier = *specified;
+        // The specifiers are a `oneof`, so the last one counts.
+        for (At(_, specifier), specified) in schema::CONFIG_SOURCE {
+            if *specifier == number {
+                supplier = *specified;
+            }
         }
     }
     Ok(supplier)
 }
 
-fn descend<'a>(mut body: &'a [u8], way: &[At]) -> Result<Option<&'a [u8]>, Malformed> {
-    for At(_, number) in way {
+fn descend<'a>(mut body: &'a [u8], fields: &[At]) -> Result<Option<&'a [u8]>, Malformed> {
+    for At(_, number) in fields {
         match wire::get_bytes(body, *number)? {
             Some(inner) => body = inner,
             None => return Ok(None),

@@ -20,10 +20,11 @@ impl Text {
             check_len(len, self.min_len, self.max_len, "character", report);
         }
         if text.len() > self.max_bytes {
-            let (max, is) = (self.max_bytes, text.len());
+            let max = self.max_bytes;
+            let len = text.len();
             report(
                 Rule::MaxBytes,
-                format_args!("must have at most {max} bytes, and has {is}"),
+                format_args!("must have at most {max} bytes, and has {len}"),
             );
         }
         if !self.prefix.is_empty() && !text.starts_with(self.prefix) {
@@ -212,8 +213,10 @@ impl Seconds {
 
 impl Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (sign, nanos) = (if self.0 < 0 { "-" } else { "" }, self.0.unsigned_abs());
-        let (whole, part) = (nanos / 1_000_000_000, nanos % 1_000_000_000);
+        let sign = if self.0 < 0 { "-" } else { "" };
+        let nanos = self.0.unsigned_abs();
+        let whole = nanos / 1_000_000_000;
+        let part = nanos % 1_000_000_000;
         if part == 0 {
             return write!(f, "{sign}{whole}s");
         }

@@ -109,12 +109,14 @@ impl Validator {
     }
 
     pub(super) fn policy(&self, message: &str, field: &str, rule: Rule) -> Option<Policy> {
-        let of_place = || {
-            let field = self.places.get(&format!("{message}.{field}"));
-            field.or_else(|| self.places.get(message))
-        };
-        let place = (!self.places.is_empty()).then(of_place).flatten();
-        place.or_else(|| self.rules.get(&rule)).copied()
+        // Most validators have no policy for a place, and need not build its name.
+        if !self.places.is_empty() {
+            let of_field = self.places.get(&format!("{message}.{field}"));
+            if let Some(policy) = of_field.or_else(|| self.places.get(message)) {
+                return Some(*policy);
+            }
+        }
+        self.rules.get(&rule).copied()
     }
 }
 

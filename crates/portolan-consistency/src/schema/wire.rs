@@ -91,10 +91,10 @@ pub(super) fn normalized<'a>(plan: &Message, bytes: &'a [u8]) -> Result<Cow<'a, 
             order.see(plan, at, value);
         }
     }
-    match order.is_kept(plan) {
-        true => Ok(Cow::Borrowed(bytes)),
-        false => merged(plan, bytes).map(Cow::Owned),
+    if order.is_kept(plan) {
+        return Ok(Cow::Borrowed(bytes));
     }
+    merged(plan, bytes).map(Cow::Owned)
 }
 
 /// Merges the fields of a message as a decoder does, and drops fields that are not in the plan.
@@ -110,11 +110,16 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
         if !fits(value, field) {
             continue;
         }
-        for oneof in plan.oneofs.iter().filter(|o| o.members & (1 << at) != 0) {
-            let members = (0..found.len()).filter(|other| oneof.members & (1 << other) != 0);
-            members
-                .filter(|other| *other != at)
-                .for_each(|other| found[other].clear());
+        // A member of a `oneof` replaces the other members.
+        for oneof in plan.oneofs {
+            if oneof.members & (1 << at) == 0 {
+                continue;
+            }
+            for (other, values) in found.iter_mut().enumerate() {
+                if other != at && oneof.members & (1 << other) != 0 {
+                    values.clear();
+                }
+            }
         }
         if !field.is_repeated() && !field.holds.is_message() {
             found[at].clear();
@@ -139,9 +144,11 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
                 let parts: Vec<_> = values.iter().filter_map(|value| value.bytes()).collect();
                 put(&mut out, field.number, Value::Bytes(&parts.concat()));
             }
-            values => values
-                .iter()
-                .for_each(|value| put(&mut out, field.number, *value)),
+            values => {
+                for value in values {
+                    put(&mut out, field.number, *value);
+                }
+            }
         }
     }
     Ok(out)

@@ -1,5 +1,9 @@
 //! Replaces each `ConfigSource` that means "the server of this resource" by the path of a file.
 //!
+//! Say a listener has `rds: { route_config_name: web, config_source: { ads: {} } }`. The walk enters the `Any` of the connection
+//! manager, and finds the `ConfigSource`. [`Discovery`] knows that this field leads to a route configuration, and which field has its
+//! name. The source becomes the path of the file of `web`, and each enclosing message gets its new length.
+//!
 //! The walk copies the encoded form, so that fields and messages that the schema does not have stay as they are.
 
 use std::collections::BTreeSet;
@@ -22,6 +26,9 @@ const MAX_DEPTH: usize = 100;
 const FROM_SENDER: [u32; 2] = [3, 5];
 
 const MALFORMED: &str = "the message is malformed";
+
+/// The number of a field, its value, and its whole encoding.
+type EncodedField<'a> = (u32, Value<'a>, &'a [u8]);
 
 pub(super) struct Rewriter<'a> {
     layout: &'a Layout,
@@ -75,32 +82,27 @@ impl<'a> Rewriter<'a> {
         }
         let fields: Result<Vec<_>, _> = protobuf::fields(bytes).encoded().collect();
         let fields = fields.map_err(|_| MALFORMED)?;
-        let text = |name: &str| {
-            let field = message.get_field_by_name(name)?;
-            let (_, value, _) = fields
-                .iter()
-                .rfind(|(number, ..)| *number == field.number())?;
-            str::from_utf8(value.bytes()?)
-                .ok()
-                .filter(|t| !t.is_empty())
-        };
-        let name = text("name").unwrap_or(name);
+        let name = text(message, &fields, "name").unwrap_or(name);
         for &(number, value, encoded) in &fields {
-            let known = message.get_field(number);
-            let (Value::Bytes(value), Some((Kind::Message(inner), known))) =
-                (value, known.map(|known| (known.kind(), known)))
-            else {
+            let Some(field) = message.get_field(number) else {
+                out.extend_from_slice(encoded);
+                continue;
+            };
+            // Only a message can contain a `ConfigSource`.
+            let (Value::Bytes(value), Kind::Message(inner)) = (value, field.kind()) else {
                 out.extend_from_slice(encoded);
                 continue;
             };
             let start = out.len();
             if inner.full_name() == Discovery::CONFIG_SOURCE && is_from_sender(value) {
-                let discovery = Discovery::of(&known).ok_or_else(|| unsupported(&known))?;
-                let name = discovery.name_field.and_then(text).unwrap_or(name);
-                let name = Name::from(&*Name::canonical(name));
-                let path = self.layout.path(&discovery.target, &name);
-                out.extend(self.layout.source(&path).encode_to_vec());
-                self.referred.insert((discovery.target.clone(), name));
+                let Some(discovery) = Discovery::of(&field) else {
+                    return Err(unsupported(&field));
+                };
+                // Without a name of its own, the target has that of the enclosing message, as the endpoints of a cluster do.
+                let own_name = discovery
+                    .name_field
+                    .and_then(|name_field| text(message, &fields, name_field));
+                self.file_source(&discovery.target, own_name.unwrap_or(name), out);
             } else {
                 self.message(&inner, value, name, depth + 1, out)?;
             }
@@ -108,6 +110,26 @@ impl<'a> Rewriter<'a> {
         }
         Ok(())
     }
+
+    /// Writes the `ConfigSource` with the path of a resource's file.
+    fn file_source(&mut self, target: &TypeUrl, name: &str, out: &mut Vec<u8>) {
+        let name = Name::from(&*Name::canonical(name));
+        let path = self.layout.path(target, &name);
+        out.extend(self.layout.source(&path).encode_to_vec());
+        self.referred.insert((target.clone(), name));
+    }
+}
+
+/// The value of a string field, unless it is empty. Of several values, protobuf takes the last.
+fn text<'a>(
+    message: &MessageDescriptor,
+    fields: &[EncodedField<'a>],
+    name: &str,
+) -> Option<&'a str> {
+    let wanted = message.get_field_by_name(name)?.number();
+    let (_, value, _) = fields.iter().rfind(|(number, ..)| *number == wanted)?;
+    let text = str::from_utf8(value.bytes()?).ok()?;
+    if text.is_empty() { None } else { Some(text) }
 }
 
 fn unsupported(field: &FieldDescriptor) -> String {

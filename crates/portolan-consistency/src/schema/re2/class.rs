@@ -36,7 +36,9 @@ pub(super) fn posix(name: &str) -> Option<ClassUnicode> {
 /// The class of `\p{name}`: a script, or the abbreviation of a general category.
 pub(super) fn unicode(name: &str) -> Option<ClassUnicode> {
     let is_name = name.starts_with(|first: char| first.is_ascii_uppercase())
-        && name.chars().all(|it| it.is_ascii_alphabetic() || it == '_');
+        && name
+            .chars()
+            .all(|char| char.is_ascii_alphabetic() || char == '_');
     let query = match name {
         _ if !is_name => return None,
         // Surrogates are no characters in Rust. This class has the same size.
@@ -57,7 +59,7 @@ pub(super) fn unicode(name: &str) -> Option<ClassUnicode> {
         HirKind::Literal(only) => {
             let only = std::str::from_utf8(&only.0).ok()?.chars();
             Some(ClassUnicode::new(
-                only.map(|it| ClassUnicodeRange::new(it, it)),
+                only.map(|char| ClassUnicodeRange::new(char, char)),
             ))
         }
         _ => None,

@@ -196,10 +196,10 @@ impl<'a> Parser<'a> {
         let has = |char: &char| {
             class
                 .iter()
-                .any(|it| (it.start()..=it.end()).contains(char))
+                .any(|range| (range.start()..=range.end()).contains(char))
         };
         let cases = letters.filter(|cases| cases.iter().any(has)).flatten();
-        let cases = ClassUnicode::new(cases.map(|it| ClassUnicodeRange::new(it, it)));
+        let cases = ClassUnicode::new(cases.map(|char| ClassUnicodeRange::new(char, char)));
         class.union(&cases);
     }
 
@@ -212,7 +212,11 @@ impl<'a> Parser<'a> {
 
     fn limited(&self, mut class: ClassUnicode) -> ClassUnicode {
         let last = self.last_character();
-        if class.ranges().last().is_some_and(|it| it.end() > last) {
+        if class
+            .ranges()
+            .last()
+            .is_some_and(|range| range.end() > last)
+        {
             class.intersect(&ClassUnicode::new([ClassUnicodeRange::new('\0', last)]));
         }
         class
@@ -227,12 +231,13 @@ impl<'a> Parser<'a> {
         let mut captures = true;
         if ["?=", "?!", "?<=", "?<!"]
             .iter()
-            .any(|it| self.rest.starts_with(it))
+            .any(|prefix| self.rest.starts_with(prefix))
         {
             return Err(self.invalid(start, "has a look-around, which RE2 does not support"));
         } else if self.eat("?P<") || self.eat("?<") {
             let (name, rest) = self.rest.split_once('>').unwrap_or_default();
-            let is_allowed = |it: char| !it.is_ascii() || it.is_ascii_alphanumeric() || it == '_';
+            let is_allowed =
+                |char: char| !char.is_ascii() || char.is_ascii_alphanumeric() || char == '_';
             if name.is_empty() || !name.chars().all(is_allowed) {
                 return Err(self.invalid(start, "has a group with an invalid name"));
             }
@@ -291,9 +296,10 @@ impl<'a> Parser<'a> {
             }
             let low = self.class_character(start)?;
             let is_range = !self.rest.starts_with("-]") && self.eat("-");
-            let high = match is_range {
-                true => self.class_character(start)?,
-                false => low,
+            let high = if is_range {
+                self.class_character(start)?
+            } else {
+                low
             };
             if high < low {
                 return Err(self.invalid(item, "has a range that ends before its start"));
@@ -371,19 +377,23 @@ impl<'a> Parser<'a> {
 
     fn charge(&mut self, work: usize) -> Result<(), Unparsed> {
         self.class_work += work;
-        match self.class_work > MAX_CLASS_WORK {
-            true => Err(Unparsed::TooComplex),
-            false => Ok(()),
+        if self.class_work > MAX_CLASS_WORK {
+            return Err(Unparsed::TooComplex);
         }
+        Ok(())
     }
 
     /// Parses the escape of one character, after its backslash.
     fn escape(&mut self, start: &'a str) -> Result<char, Unparsed> {
-        let is_octal = |rest: &str| rest.starts_with(|it: char| it.is_digit(8));
+        let is_octal = |rest: &str| rest.starts_with(|char: char| char.is_digit(8));
         let code = match self.next() {
             None => return Err(self.invalid(start, "ends with a backslash")),
             Some(first @ '0'..='7') if first == '0' || is_octal(self.rest) => {
-                let more = self.rest.chars().take(2).take_while(|it| it.is_digit(8));
+                let more = self
+                    .rest
+                    .chars()
+                    .take(2)
+                    .take_while(|char| char.is_digit(8));
                 let len = more.count();
                 self.rest = &self.rest[len..];
                 u32::from_str_radix(&start[1..2 + len], 8).ok()
@@ -439,5 +449,8 @@ fn count(text: &str) -> Option<(u32, &str)> {
     let len = text.bytes().take(10).take_while(u8::is_ascii_digit).count();
     let (digits, rest) = text.split_at(len);
     let is_number = len < 10 && (len == 1 || !digits.starts_with('0'));
-    Some((digits.parse().ok().filter(|_| is_number)?, rest))
+    if !is_number {
+        return None;
+    }
+    Some((digits.parse().ok()?, rest))
 }

@@ -2,6 +2,9 @@
 //!
 //! RE2 compiles to a graph of instructions, and then replaces the trees of branches by lists. The size counts the entries of
 //! these lists.
+//!
+//! In `a|bc`, a branch leads to the steps `a` and `b`. The first list has these two steps. The successor of each step starts a
+//! further list: one with `c`, and one with the match.
 
 use std::collections::HashMap;
 
@@ -34,11 +37,8 @@ pub(in crate::schema) fn size(expr: Expr, charset: Charset) -> Option<usize> {
     if !is_anchored {
         let any = program.step();
         let search = program.star(any);
-        entries.push(
-            program
-                .then(search, Fragment::open(start, Vec::new()))
-                .start,
-        );
+        let unanchored = program.then(search, Fragment::open(start, Vec::new()));
+        entries.push(unanchored.start);
     }
     // Each program has an instruction that fails.
     Some(1 + program.flat_len(&entries))
@@ -49,18 +49,15 @@ fn without_prefix(expr: Expr) -> Expr {
     let parts = expr.parts();
     let is_anchor = |part: &&Expr| **part == Expr::Assert(Assertion::BeginText);
     let anchors = parts.iter().take_while(is_anchor).count();
-    let Some(Expr::Literal { folds: first, .. }) = parts.get(anchors).filter(|_| anchors > 0)
-    else {
+    if anchors == 0 {
+        return expr;
+    }
+    let Some(Expr::Literal { folds: first, .. }) = parts.get(anchors) else {
         return expr;
     };
     let is_prefix = |part: &&Expr| matches!(part, Expr::Literal { folds, .. } if folds == first);
-    Expr::concat(
-        parts[anchors..]
-            .iter()
-            .skip_while(is_prefix)
-            .cloned()
-            .collect(),
-    )
+    let rest = parts[anchors..].iter().skip_while(is_prefix);
+    Expr::concat(rest.cloned().collect())
 }
 
 /// Removes an anchor at the start or end, which becomes a flag of the program.
@@ -77,6 +74,21 @@ fn take_anchor(expr: &mut Expr, anchor: Assertion, depth: usize) -> bool {
         _ => None,
     };
     inner.is_some_and(|inner| take_anchor(inner, anchor, depth + 1))
+}
+
+/// Whether a class has capitals, and each of its ASCII letters in both cases.
+fn has_both_cases(class: &ClassUnicode) -> bool {
+    let has = |char: char| {
+        class
+            .iter()
+            .any(|range| range.start() <= char && char <= range.end())
+    };
+    class.iter().any(is_upper)
+        && ('a'..='z').all(|letter| has(letter) == has(letter.to_ascii_uppercase()))
+}
+
+fn is_upper(range: &ClassUnicodeRange) -> bool {
+    'A' <= range.start() && range.end() <= 'Z'
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,28 +147,31 @@ impl Program {
             }
             Expr::Literal { .. } if self.charset == Charset::Latin1 => self.step(),
             Expr::Literal { char, .. } => {
-                let first = self.step();
-                (1..char.len_utf8()).fold(first, |bytes, _| {
+                let mut bytes = self.step();
+                for _ in 1..char.len_utf8() {
                     let next = self.step();
-                    self.then(bytes, next)
-                })
+                    bytes = self.then(bytes, next);
+                }
+                bytes
             }
             Expr::Class(class) => self.class(class),
             Expr::AnyByte => self.step(),
             Expr::Assert(_) => self.step().or_empty(),
             Expr::Capture(sub) => {
                 let sub = self.compile(sub)?;
-                let (open, close) = (self.step().or_empty(), self.step().or_empty());
+                let open = self.step().or_empty();
+                let close = self.step().or_empty();
                 let opened = self.then(open, sub);
                 self.then(opened, close)
             }
             Expr::Repeat(sub, bounds) => self.repeat(sub, *bounds)?,
             Expr::Concat(parts) => {
-                let first = self.compile(parts.first()?)?;
-                parts[1..].iter().try_fold(first, |all, part| {
+                let mut all = self.compile(parts.first()?)?;
+                for part in &parts[1..] {
                     let part = self.compile(part)?;
-                    Some(self.then(all, part))
-                })?
+                    all = self.then(all, part);
+                }
+                all
             }
             Expr::Alternate(branches) => {
                 let branches = branches.iter().map(|branch| self.compile(branch));
@@ -190,20 +205,16 @@ impl Program {
     }
 
     fn class(&mut self, class: &ClassUnicode) -> Fragment {
-        let has = |char: char| {
-            class
-                .iter()
-                .any(|it| (it.start()..=it.end()).contains(&char))
-        };
-        let is_upper = |it: &&ClassUnicodeRange| 'A' <= it.start() && it.end() <= 'Z';
-        // An instruction can match both cases, so such a class needs none for its capitals.
-        let folds = class.iter().any(|it| is_upper(&it))
-            && ('a'..='z').all(|it| has(it) == has(it.to_ascii_uppercase()));
-        let ranges = class.iter().filter(|it| !(folds && is_upper(it)));
+        let folds = has_both_cases(class);
         let mut sequences = Vec::new();
-        for range in ranges {
+        for range in class.iter() {
+            // An instruction can match both cases, so such a class needs none for its capitals.
+            if folds && is_upper(range) {
+                continue;
+            }
             if self.charset == Charset::Latin1 {
-                let (start, end) = (range.start() as u8, range.end() as u8);
+                let start = range.start() as u8;
+                let end = range.end() as u8;
                 sequences.push(Utf8Sequence::One(Utf8Range { start, end }));
                 continue;
             }
@@ -214,11 +225,9 @@ impl Program {
             // For all characters beyond ASCII, RE2 accepts some invalid sequences to save instructions.
             let bytes = |start, end| Utf8Range { start, end };
             let rest = bytes(0x80, 0xbf);
-            let ascii = range
-                .start()
-                .is_ascii()
-                .then(|| bytes(range.start() as u8, 0x7f));
-            sequences.extend(ascii.map(Utf8Sequence::One));
+            if range.start().is_ascii() {
+                sequences.push(Utf8Sequence::One(bytes(range.start() as u8, 0x7f)));
+            }
             sequences.push(Utf8Sequence::Two([bytes(0xc2, 0xdf), rest]));
             sequences.push(Utf8Sequence::Three([bytes(0xe0, 0xef), rest, rest]));
             sequences.push(Utf8Sequence::Four([bytes(0xf0, 0xf4), rest, rest, rest]));
@@ -252,11 +261,12 @@ impl Program {
                 step
             };
             let is_shared = depth > 0 && (next.is_none() || bytes.start < bytes.end);
-            let step = match is_shared {
-                true => *suffixes
+            let step = if is_shared {
+                *suffixes
                     .entry((bytes.start, bytes.end, next))
-                    .or_insert_with(add),
-                false => add(),
+                    .or_insert_with(add)
+            } else {
+                add()
             };
             start = Some(start.map_or(step, |start| self.branch(start, step)));
         }
@@ -325,42 +335,49 @@ impl Program {
     /// branches of several lists reach. It has the steps that its branches reach, and a link for each other root.
     fn flat_len(mut self, entries: &[usize]) -> usize {
         if self.graph.len() > MAX_FLATTENED {
-            return self.graph.iter().filter(|it| it.op == Op::Step).count();
+            return self
+                .graph
+                .iter()
+                .filter(|instruction| instruction.op == Op::Step)
+                .count();
         }
         let entries: Vec<_> = entries
             .iter()
             .map(|entry| self.past_skips(*entry))
             .collect();
         let mut lists = Lists::new(self.graph.len());
-        entries
-            .iter()
-            .for_each(|entry| lists.is_root[*entry] = true);
+        for entry in &entries {
+            lists.is_root[*entry] = true;
+        }
         // From the end, so that most chains of skips are already short.
         for at in (0..self.graph.len()).rev() {
             let next = self.graph[at].next.map(|next| self.past_skips(next));
             self.graph[at].next = next;
             match self.graph[at].op {
                 Op::Step => lists.is_root[next[0]] = true,
-                Op::Branch => next.iter().for_each(|it| lists.branches_to[*it] += 1),
+                Op::Branch => {
+                    for successor in next {
+                        lists.branches_to[successor] += 1;
+                    }
+                }
                 Op::Skip | Op::Match => {}
             }
         }
-        let roots = |lists: &Lists| -> Vec<_> {
-            (0..self.graph.len())
-                .filter(|at| lists.is_root[*at])
-                .collect()
-        };
-        for root in roots(&lists).into_iter().rev() {
+        for root in lists.roots().into_iter().rev() {
             if !entries.contains(&root) && self.graph[root].op == Op::Branch {
                 lists.mark_shared(&self, root);
             }
         }
-        let lens = roots(&lists).into_iter().map(|root| {
+        let mut len = 0;
+        for root in lists.roots() {
             lists.reach(&self, root);
-            let is_entry = |at: &&usize| !lists.is_expanded(&self, root, **at);
-            lists.reached.iter().filter(is_entry).count()
-        });
-        lens.sum()
+            for at in &lists.reached {
+                if !lists.is_expanded(&self, root, *at) {
+                    len += 1;
+                }
+            }
+        }
+        len
     }
 
     fn past_skips(&self, mut at: usize) -> usize {
@@ -387,6 +404,12 @@ impl Lists {
             found_branches_to: vec![0; len],
             reached: Vec::new(),
         }
+    }
+
+    fn roots(&self) -> Vec<usize> {
+        (0..self.is_root.len())
+            .filter(|at| self.is_root[*at])
+            .collect()
     }
 
     fn is_expanded(&self, program: &Program, root: usize, at: usize) -> bool {
@@ -417,16 +440,15 @@ impl Lists {
     fn mark_shared(&mut self, program: &Program, root: usize) {
         self.reach(program, root);
         // For RE2, the other roots at which the search ended are inside the list.
-        let ends = self
-            .reached
-            .iter()
-            .filter(|at| **at != root && self.is_root[**at]);
-        let ends = ends
-            .map(|at| &program.graph[*at])
-            .filter(|it| it.op == Op::Branch);
-        for next in ends.flat_map(|it| it.next) {
-            if self.found_branches_to[next] > 0 {
-                self.found_branches_to[next] += 1;
+        for &at in &self.reached {
+            let is_other_root = at != root && self.is_root[at];
+            if !is_other_root || program.graph[at].op != Op::Branch {
+                continue;
+            }
+            for next in program.graph[at].next {
+                if self.found_branches_to[next] > 0 {
+                    self.found_branches_to[next] += 1;
+                }
             }
         }
         for at in &self.reached {

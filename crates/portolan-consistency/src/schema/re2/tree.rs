@@ -231,7 +231,7 @@ fn ranges(character: Expr) -> Vec<ClassUnicodeRange> {
                 char
             };
             [char, other]
-                .map(|it| ClassUnicodeRange::new(it, it))
+                .map(|case| ClassUnicodeRange::new(case, case))
                 .into()
         }
         Expr::Class(class) => class.ranges().to_vec(),

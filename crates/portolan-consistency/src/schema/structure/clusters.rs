@@ -149,18 +149,13 @@ fn discovery_type(cluster: Body<'_>, discovery: u64, reporter: &mut Reporter<'_>
 /// Only a cluster that finds its endpoints per connection provides its own load balancing policy.
 fn provided_policy(cluster: Body<'_>, discovery: u64, reporter: &mut Reporter<'_>) {
     let is_provided = cluster.number(LB_POLICY) == CLUSTER_PROVIDED;
-    if is_provided != (discovery == ORIGINAL_DST) {
-        let (says, remedy) = match is_provided {
-            true => (
-                "cannot be CLUSTER_PROVIDED with this type",
-                "use another policy",
-            ),
-            false => (
-                "must be CLUSTER_PROVIDED, since the type is ORIGINAL_DST",
-                "set CLUSTER_PROVIDED",
-            ),
-        };
-        reporter.envoy("lb_policy", says, remedy);
+    let is_original_dst = discovery == ORIGINAL_DST;
+    if is_provided && !is_original_dst {
+        let says = "cannot be CLUSTER_PROVIDED with this type";
+        reporter.envoy("lb_policy", says, "use another policy");
+    } else if is_original_dst && !is_provided {
+        let says = "must be CLUSTER_PROVIDED, since the type is ORIGINAL_DST";
+        reporter.envoy("lb_policy", says, "set CLUSTER_PROVIDED");
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn similar_to(unknown: &str) -> Option<&'static str> {
     let mut names = names.filter(|name| name.len().abs_diff(unknown.len()) <= 1);
     // Except for a plural, or a number such as that of a fingerprint.
     let is_variant = |name: &str| {
-        unknown.strip_suffix('S') == Some(name) || name.contains(|it: char| it.is_ascii_digit())
+        unknown.strip_suffix('S') == Some(name) || name.contains(|char: char| char.is_ascii_digit())
     };
     names.find(|name| strsim::osa_distance(name, unknown) == 1 && !is_variant(name))
 }

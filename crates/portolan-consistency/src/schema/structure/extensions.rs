@@ -69,7 +69,7 @@ pub(super) fn http_filter(filter: Body<'_>, reporter: &mut Reporter<'_>) {
     // Envoy does not compare the type of a configuration without fields.
     let config = filter
         .any(CONFIG_4)
-        .filter(|(_, it)| !it.as_bytes().is_empty());
+        .filter(|(_, config)| !config.as_bytes().is_empty());
     if let Some((filter, route, true)) = config.and_then(|(name, _)| two_types(name)) {
         let says = format!("has the type {route}, which is for routes; the filter needs {filter}");
         let remedy = "move this configuration to typed_per_filter_config";
@@ -134,7 +134,7 @@ pub(super) fn transport_socket(socket: Body<'_>, reporter: &mut Reporter<'_>) {
     // Envoy reads a context without fields as one of the right type.
     if socket
         .any(CONFIG_3)
-        .is_some_and(|(_, it)| !it.as_bytes().is_empty())
+        .is_some_and(|(_, config)| !config.as_bytes().is_empty())
     {
         reporter.envoy(CONFIG_3.0, says, "change its @type");
     }
@@ -159,8 +159,12 @@ fn require(
     reporter: &mut Reporter<'_>,
 ) {
     if let Some((name, _)) = extension.any(config) {
-        if let Some((needed, found)) = kind.zip(kind_of(name)).filter(|(a, b)| a != b) {
-            let (needed, found) = (needed.text(), found.text());
+        if let Some(needed) = kind
+            && let Some(found) = kind_of(name)
+            && needed != found
+        {
+            let needed = needed.text();
+            let found = found.text();
             let says = format!("must configure {needed}, and {name} belongs to {found}");
             let remedy = "use the type for this kind of extension, or move it to the right list";
             reporter.envoy(config.0, says, remedy);

@@ -133,5 +133,8 @@ fn is_terminal(filter: Body<'_>) -> Option<bool> {
         return None;
     }
     let is_known = name.starts_with("envoy.extensions.filters.") && message_named(name).is_some();
-    (is_known || TERMINAL.contains(&name)).then(|| TERMINAL.contains(&name))
+    if TERMINAL.contains(&name) {
+        return Some(true);
+    }
+    is_known.then_some(false)
 }

@@ -45,39 +45,49 @@ pub(super) enum Commands {
 pub(super) fn header(option: Body<'_>, reporter: &mut Reporter<'_>) {
     let value = option
         .message(HEADER)
-        .map_or("", |it| it.text(HEADER_VALUE));
+        .map_or("", |header| header.text(HEADER_VALUE));
     if value.contains('%') && FORMATTED_HEADERS.contains(&reporter.parent) {
         check(value, "header.value", Commands::BuiltIn, reporter);
     }
 }
 
 pub(super) fn substitution(format: Body<'_>, reporter: &mut Reporter<'_>) {
-    let commands = match format.has(FORMATTERS) {
-        true => Commands::Any,
-        false => Commands::BuiltIn,
+    let commands = if format.has(FORMATTERS) {
+        Commands::Any
+    } else {
+        Commands::BuiltIn
     };
     check(format.text(TEXT_FORMAT), TEXT_FORMAT.0, commands, reporter);
     if let Some(source) = format.message(TEXT_FORMAT_SOURCE) {
         let path = "text_format_source.inline_string";
         check(source.text(INLINE_STRING), path, commands, reporter);
     }
-    let entries = format.all(JSON_FORMAT).flat_map(|it| it.all(STRUCT_FIELDS));
+    let entries = format
+        .all(JSON_FORMAT)
+        .flat_map(|object| object.all(STRUCT_FIELDS));
     for entry in entries {
         let path = format!("json_format[{:.100?}]", entry.text(ENTRY_KEY));
         let mut found = |text: &str| check(text, &path, commands, reporter);
-        entry
-            .all(ENTRY_VALUE)
-            .for_each(|value| strings(value, 0, &mut found));
+        for value in entry.all(ENTRY_VALUE) {
+            strings(value, 0, &mut found);
+        }
     }
 }
 
 /// Visits the strings in a JSON value.
 fn strings(value: Body<'_>, depth: usize, found: &mut dyn FnMut(&str)) {
     found(value.text(STRING_VALUE));
-    let entries = value.all(STRUCT_VALUE).flat_map(|it| it.all(STRUCT_FIELDS));
-    let elements = value.all(LIST_VALUE).flat_map(|it| it.all(LIST_VALUES));
-    let inner = entries.flat_map(|it| it.all(ENTRY_VALUE)).chain(elements);
-    for value in inner.filter(|_| depth < MAX_JSON_DEPTH) {
+    if depth >= MAX_JSON_DEPTH {
+        return;
+    }
+    let entries = value
+        .all(STRUCT_VALUE)
+        .flat_map(|object| object.all(STRUCT_FIELDS));
+    let elements = value.all(LIST_VALUE).flat_map(|list| list.all(LIST_VALUES));
+    let inner = entries
+        .flat_map(|entry| entry.all(ENTRY_VALUE))
+        .chain(elements);
+    for value in inner {
         strings(value, depth + 1, found);
     }
 }
@@ -90,8 +100,9 @@ pub(super) fn check(format: &str, path: &str, commands: Commands, reporter: &mut
             rest = after;
             continue;
         }
-        let command = Command::parse(after);
-        let command = command.filter(|it| commands == Commands::Any || !it.is_percent_encoding());
+        // An extension can have a command that looks like `%C3%`.
+        let command = Command::parse(after)
+            .filter(|command| commands == Commands::Any || !command.is_percent_encoding());
         let Some(command) = command else {
             let column = format[..format.len() - after.len()].chars().count();
             let says = format!(
@@ -116,36 +127,48 @@ struct Command<'a> {
 
 impl<'a> Command<'a> {
     fn parse(text: &'a str) -> Option<Self> {
-        let is_name = |it: char| it.is_ascii_uppercase() || it.is_ascii_digit() || it == '_';
+        let is_name =
+            |char: char| char.is_ascii_uppercase() || char.is_ascii_digit() || char == '_';
         let after = text.trim_start_matches(is_name);
-        let name = Some(&text[..text.len() - after.len()]).filter(|name| !name.is_empty())?;
-        let ending = |parameters: &'a str, end: &'a str| {
-            let length = end.strip_prefix(':');
-            let length = length.filter(|it| it.starts_with(|it: char| it.is_ascii_digit()));
-            let end = length.map_or(end, |it| {
-                it.trim_start_matches(|it: char| it.is_ascii_digit())
-            });
-            Some(Self {
-                name,
-                parameters,
-                has_length: length.is_some(),
-                rest: end.strip_prefix('%')?,
-            })
-        };
-        match after.strip_prefix('(') {
-            // Parameters can contain parentheses. They end at the first one that ends the command.
-            Some(inner) => inner
-                .match_indices(')')
-                .find_map(|(at, _)| ending(&inner[..at], &inner[at + 1..])),
-            None => ending("", after),
+        let name = &text[..text.len() - after.len()];
+        if name.is_empty() {
+            return None;
         }
+        let Some(inner) = after.strip_prefix('(') else {
+            return Self::with_ending(name, "", after);
+        };
+        // Parameters can contain parentheses. They end at the first one that ends the command.
+        for (at, _) in inner.match_indices(')') {
+            if let Some(command) = Self::with_ending(name, &inner[..at], &inner[at + 1..]) {
+                return Some(command);
+            }
+        }
+        None
+    }
+
+    /// Returns `None` unless `end` starts with `%` or `:length%`.
+    fn with_ending(name: &'a str, parameters: &'a str, mut end: &'a str) -> Option<Self> {
+        let is_digit = |char: char| char.is_ascii_digit();
+        let mut has_length = false;
+        if let Some(length) = end.strip_prefix(':')
+            && length.starts_with(is_digit)
+        {
+            has_length = true;
+            end = length.trim_start_matches(is_digit);
+        }
+        Some(Self {
+            name,
+            parameters,
+            has_length,
+            rest: end.strip_prefix('%')?,
+        })
     }
 
     /// Whether this is the start of `%C3%A9`.
     fn is_percent_encoding(&self) -> bool {
         let digits = self.name.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
-            && (self.name.len() == 2 || self.name.contains(|it: char| it.is_ascii_digit()))
+            && (self.name.len() == 2 || self.name.contains(|char: char| char.is_ascii_digit()))
             && parameters_of(self.name).is_none()
     }
 

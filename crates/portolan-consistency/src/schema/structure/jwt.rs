@@ -25,12 +25,14 @@ pub(super) const URI: Field = Field("uri", 1);
 const MAX_DEPTH: usize = 50;
 
 pub(super) fn authentication(filter: Body<'_>, reporter: &mut Reporter<'_>) {
-    let keys = |map| -> BTreeSet<_> { filter.all(map).map(|it| it.text(ENTRY_KEY)).collect() };
-    let (providers, named) = (keys(PROVIDERS), keys(REQUIREMENT_MAP));
+    let keys =
+        |map| -> BTreeSet<_> { filter.all(map).map(|entry| entry.text(ENTRY_KEY)).collect() };
+    let providers = keys(PROVIDERS);
+    let named = keys(REQUIREMENT_MAP);
     for (at, rule) in filter.all(RULES).enumerate() {
         if let Some(requirement) = rule.message(REQUIRES) {
             let path = format!("rules[{at}].requires");
-            providers_exist(requirement, (&path, 0), &providers, reporter);
+            providers_exist(requirement, &path, 0, &providers, reporter);
         }
         let name = rule.text(REQUIREMENT_NAME);
         if rule.has(REQUIREMENT_NAME) && !named.contains(name) {
@@ -42,13 +44,14 @@ pub(super) fn authentication(filter: Body<'_>, reporter: &mut Reporter<'_>) {
     for entry in filter.all(REQUIREMENT_MAP) {
         let path = format!("requirement_map[{:.100?}]", entry.text(ENTRY_KEY));
         let requirement = entry.message(ENTRY_VALUE).unwrap_or(Body::EMPTY);
-        providers_exist(requirement, (&path, 0), &providers, reporter);
+        providers_exist(requirement, &path, 0, &providers, reporter);
     }
 }
 
 fn providers_exist(
     requirement: Body<'_>,
-    (path, depth): (&str, usize),
+    path: &str,
+    depth: usize,
     providers: &BTreeSet<&str>,
     reporter: &mut Reporter<'_>,
 ) {
@@ -62,11 +65,16 @@ fn providers_exist(
         let remedy = "use one of its keys, or add the provider";
         reporter.envoy(format!("{path}.{field}"), says, remedy);
     }
-    for list in LISTS.into_iter().filter(|_| depth < MAX_DEPTH) {
-        let inner = requirement.all(list).flat_map(|it| it.all(REQUIREMENTS));
+    if depth >= MAX_DEPTH {
+        return;
+    }
+    for list in LISTS {
+        let inner = requirement
+            .all(list)
+            .flat_map(|list| list.all(REQUIREMENTS));
         for (at, inner) in inner.enumerate() {
             let path = format!("{path}.{}.requirements[{at}]", list.0);
-            providers_exist(inner, (&path, depth + 1), providers, reporter);
+            providers_exist(inner, &path, depth + 1, providers, reporter);
         }
     }
 }
@@ -82,7 +90,7 @@ pub(super) fn provider(provider: Body<'_>, reporter: &mut Reporter<'_>) {
     }
     let remote = provider
         .message(REMOTE_JWKS)
-        .and_then(|it| it.message(HTTP_URI));
+        .and_then(|jwks| jwks.message(HTTP_URI));
     if remote.is_some_and(|remote| remote.has(URI) && !remote.text(URI).contains("://")) {
         let remedy = "start it with https://";
         reporter.envoy(

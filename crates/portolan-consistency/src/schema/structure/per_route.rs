@@ -66,10 +66,9 @@ fn fault(config: Option<(&str, Body<'_>)>) -> Option<(String, &'static str)> {
         ));
     }
     let is_other = kind_of(name).is_some_and(|kind| kind != Kind::HttpFilter);
-    (is_other || name == "envoy.config.route.v3.CorsPolicy").then(|| {
-        (
-            format!("has the type {name}, which belongs to no HTTP filter"),
-            remedy,
-        )
-    })
+    if !is_other && name != "envoy.config.route.v3.CorsPolicy" {
+        return None;
+    }
+    let says = format!("has the type {name}, which belongs to no HTTP filter");
+    Some((says, remedy))
 }

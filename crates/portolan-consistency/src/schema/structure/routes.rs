@@ -110,12 +110,12 @@ fn bodies(table: Body<'_>, reporter: &mut Reporter<'_>) {
     if limit == 0 {
         return;
     }
-    let is_large = |(_, it): &(usize, Body<'_>)| it.as_bytes().len() as u64 > limit;
+    let is_large = |(_, route): &(usize, Body<'_>)| route.as_bytes().len() as u64 > limit;
     for (nth, host) in table.all(VIRTUAL_HOSTS).enumerate().filter(is_large) {
         for (at, route) in host.all(ROUTES).enumerate().filter(is_large) {
             let body = route
                 .message(DIRECT_RESPONSE)
-                .and_then(|it| it.message(BODY));
+                .and_then(|response| response.message(BODY));
             let len = body.and_then(inline).map_or(0, <[u8]>::len);
             if len as u64 > limit {
                 reporter.envoy(
@@ -154,9 +154,10 @@ fn domains<'a>(
     for (nth, host) in hosts.enumerate() {
         let name = host.text(NAME);
         for (at, domain) in host.all(DOMAINS).map(Body::as_text).enumerate() {
-            let lowercase = match domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
-                true => Cow::Owned(domain.to_ascii_lowercase()),
-                false => Cow::Borrowed(domain),
+            let lowercase = if domain.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                Cow::Owned(domain.to_ascii_lowercase())
+            } else {
+                Cow::Borrowed(domain)
             };
             if let Some(first) = known.insert(lowercase, name) {
                 let says = format!("{domain:?} is already a domain of virtual host {first:?}");
@@ -179,8 +180,8 @@ pub(super) fn weighted_cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
 }
 
 pub(super) fn redirect(redirect: Body<'_>, reporter: &mut Reporter<'_>) {
-    let (format, path) = (redirect.text(FORMATTED_REDIRECT), FORMATTED_REDIRECT.0);
-    formats::check(format, path, Commands::BuiltIn, reporter);
+    let format = redirect.text(FORMATTED_REDIRECT);
+    formats::check(format, FORMATTED_REDIRECT.0, Commands::BuiltIn, reporter);
 }
 
 /// Checks the configurations of filters. Finds pseudo-headers and `host`, which can be neither added nor removed.

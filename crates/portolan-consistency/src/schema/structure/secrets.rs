@@ -41,7 +41,9 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
     if let Some((chain, key)) = chain.zip(certified.as_ref()) {
         strength(chain, key, reporter);
     }
-    if let Some(chain) = chain.filter(|_| reporter.warns) {
+    if let Some(chain) = chain
+        && reporter.warns
+    {
         dates(chain, reporter);
     }
     let key = secret.message(PRIVATE_KEY).and_then(inline);
@@ -60,18 +62,22 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
             "is damaged or encrypted",
             "use the complete PEM text of the key",
         ),
-        Some((_, Some(key))) if certified.is_some_and(|it| it.differs_from(&key)) => (
-            "is not the key of the first certificate in certificate_chain",
-            "use the key that the certificate was issued for, and put the certificate before its issuers",
-        ),
+        Some((_, Some(key))) if certified.is_some_and(|certified| certified.differs_from(&key)) => {
+            (
+                "is not the key of the first certificate in certificate_chain",
+                "use the key that the certificate was issued for, and put the certificate before its issuers",
+            )
+        }
         Some(_) => return,
     };
     reporter.envoy(PRIVATE_KEY.0, says, remedy);
 }
 
 pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
-    let pem = context.message(TRUSTED_CA).and_then(inline);
-    let Some(pem) = pem.filter(|_| !context.has(CUSTOM_VALIDATOR)) else {
+    if context.has(CUSTOM_VALIDATOR) {
+        return;
+    }
+    let Some(pem) = context.message(TRUSTED_CA).and_then(inline) else {
         return;
     };
     if pem.is_empty() {
@@ -85,7 +91,7 @@ pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
     } else {
         Vec::new()
     };
-    let last = validities.iter().map(|it| it.not_after).max();
+    let last = validities.iter().map(|validity| validity.not_after).max();
     if let Some(last) = last.filter(|last| *last < SystemTime::now()) {
         let says = format!(
             "has only expired certificates, the last one since {}",
@@ -172,5 +178,8 @@ fn date(time: SystemTime) -> String {
     let since = time
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    der::DateTime::from_unix_duration(since).map_or_else(|_| String::new(), |it| it.to_string())
+    match der::DateTime::from_unix_duration(since) {
+        Ok(date) => date.to_string(),
+        Err(_) => String::new(),
+    }
 }

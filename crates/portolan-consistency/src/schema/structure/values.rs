@@ -59,9 +59,10 @@ pub(super) fn range(range: Body<'_>, reporter: &mut Reporter<'_>) {
     }
     let says = format!("must be an IP address, and is {text:?}");
     let remedy = "write only the address here, and the length in prefix_len";
-    match STRICT_RANGES.contains(&reporter.parent) {
-        true => reporter.envoy(ADDRESS_PREFIX.0, says, remedy),
-        false => reporter.warn(ADDRESS_PREFIX.0, says, remedy),
+    if STRICT_RANGES.contains(&reporter.parent) {
+        reporter.envoy(ADDRESS_PREFIX.0, says, remedy);
+    } else {
+        reporter.warn(ADDRESS_PREFIX.0, says, remedy);
     }
 }
 
