@@ -16,7 +16,9 @@ use portolan_core::{Generation, LogLimit, ResourceTypes};
 use portolan_server::{NodeStatus, StreamStatus};
 use portolan_steering::{ConfigId, HoldCause, Steering};
 
-use crate::api::{NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson};
+use crate::api::{
+    NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson, WAITS_FOR_SECRETS,
+};
 use crate::diagnoses::DiagnosisKind;
 use crate::fleet::{Fleet, Note, Notes};
 use crate::groups::group_of;
@@ -27,6 +29,8 @@ use crate::reply::Json;
 
 /// The number of listed entries of each kind.
 const MAX_LISTED: usize = 20;
+/// The code of a waiting node whose reason has no code of its own.
+const OTHER: &str = "other";
 
 pub(crate) fn routes(fleet: Arc<Fleet>, histories: Histories) -> Router {
     Router::new()
@@ -36,11 +40,16 @@ pub(crate) fn routes(fleet: Arc<Fleet>, histories: Histories) -> Router {
 
 impl NamedReasons {
     fn push(&mut self, name: &str, reason: &str) {
+        self.push_coded(name, reason, None);
+    }
+
+    fn push_coded(&mut self, name: &str, reason: &str, code: Option<&str>) {
         self.count += 1;
         if self.first.len() < MAX_LISTED {
             let name = LogLimit::cut(name);
             let reason = LogLimit::cut(reason);
-            self.first.push(NamedReason { name, reason });
+            let code = code.map(str::to_owned);
+            self.first.push(NamedReason { name, reason, code });
         }
     }
 
@@ -118,7 +127,9 @@ impl ProgressJson {
                 notes.add(own_group, &Note::of_ended_group());
                 if group.is_some() || node.is_some() {
                     let reason = "gets nothing, because the model has no such group";
-                    progress.waiting.push(connected.id(), reason);
+                    progress
+                        .waiting
+                        .push_coded(connected.id(), reason, Some(OTHER));
                 }
                 continue;
             }
@@ -197,17 +208,25 @@ impl ProgressJson {
             if worst.state == NodeState::Nacking && is_final {
                 self.nacked.push(node.id(), reason);
             } else {
-                self.waiting.push(node.id(), reason);
+                self.add_waiting(node, &worst);
             }
         } else if node.streams().iter().all(has_answered) {
             self.acked += 1;
         } else {
             // The node can also wait for a type that is no part of the configuration, such as secrets.
-            let reason = NodeVerdict::of_node(node, types).reason;
-            let other = "has not completed the transition to the newest configuration";
-            self.waiting
-                .push(node.id(), reason.as_deref().unwrap_or(other));
+            self.add_waiting(node, &NodeVerdict::of_node(node, types));
         }
+    }
+
+    fn add_waiting(&mut self, node: &NodeStatus, verdict: &NodeVerdict) {
+        let in_transition = "has not completed the transition to the newest configuration";
+        let reason = verdict.reason.as_deref().unwrap_or(in_transition);
+        let code = if verdict.waits_for_secrets {
+            WAITS_FOR_SECRETS
+        } else {
+            OTHER
+        };
+        self.waiting.push_coded(node.id(), reason, Some(code));
     }
 
     fn add(&mut self, replica: &str, other: Self) {

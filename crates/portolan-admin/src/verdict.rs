@@ -1,9 +1,13 @@
 //! Whether a node has the latest configuration, and if not, since when and why.
+//!
+//! Each type of each stream gets a verdict, and the node gets the most urgent one. Say a node has NACKed its listeners at 10:00, and
+//! a route of it waits for a new cluster. The verdict is `nacking` since 10:00, and its reason names the NACK and then the delay.
+//! Only a stream that has ACKed all responses is checked for the responses that it has not got.
 
 use std::time::SystemTime;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
-use portolan_core::{Name, ResourceTypes};
+use portolan_core::{Name, ResourceTypes, TypeUrl};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 
 use crate::api::{NodeState, NodeVerdict};
@@ -18,6 +22,7 @@ impl NodeVerdict {
             state: NodeState::Latest,
             since,
             reason: None,
+            waits_for_secrets: false,
         }
     }
 
@@ -26,6 +31,23 @@ impl NodeVerdict {
             state: NodeState::Behind,
             since,
             reason: Some(reason.into()),
+            waits_for_secrets: false,
+        }
+    }
+
+    /// The node waits for resources of this type that no source has published. `details` follows the name of the type.
+    fn waiting_for_source(
+        since: SystemTime,
+        ty: &TypeStatus,
+        short_name: &str,
+        details: &str,
+    ) -> Self {
+        Self {
+            waits_for_secrets: *ty.type_url() == SECRET,
+            ..Self::behind(
+                since,
+                format!("waits for the source of {short_name}{details}"),
+            )
         }
     }
 
@@ -48,59 +70,76 @@ impl NodeVerdict {
             state: NodeState::Disconnected,
             since: stream.ended(),
             reason: Some(stream.reason().to_owned()),
+            waits_for_secrets: false,
         }
     }
 
     pub(crate) fn of_node(node: &NodeStatus, types: &ResourceTypes) -> Self {
-        let streams = node.streams().iter();
-        let streams = streams.map(|stream| Self::of_stream(stream, types));
-        let worst = streams.reduce(Self::worse);
-        worst.expect("a connected node has a stream")
+        let (first, others) = node
+            .streams()
+            .split_first()
+            .expect("a connected node has a stream");
+        let mut worst = Self::of_stream(first, types);
+        for stream in others {
+            worst = worst.worse(Self::of_stream(stream, types));
+        }
+        worst
     }
 
     fn of_stream(stream: &StreamStatus, types: &ResourceTypes) -> Self {
-        let connected = Self::latest(stream.connected_since());
-        let of_types = stream.types().iter();
-        let of_types = of_types.map(|ty| Self::of_responses(stream, ty, types));
-        let mut worst = of_types.fold(connected, Self::worse);
+        let mut worst = Self::latest(stream.connected_since());
+        for ty in stream.types() {
+            worst = worst.worse(Self::of_responses(stream, ty, types));
+        }
+        if worst.state == NodeState::Latest {
+            return Self::of_unsettled(stream, types).unwrap_or(worst);
+        }
         // A missing ACK of clusters or an old NACK is more urgent, but would hide the change that waits.
-        let delay = stream
+        let delayed = stream
             .types()
             .iter()
             .find_map(|ty| Self::of_delay(ty, types));
-        if let (Some(reason), Some(delay)) =
-            (&mut worst.reason, delay.and_then(|verdict| verdict.reason))
+        if let Some(delayed) = delayed
+            && let Some(delay) = delayed.reason
+            && let Some(reason) = &mut worst.reason
             && *reason != delay
         {
             *reason += &format!("; {delay}");
         }
-        match worst.state {
-            NodeState::Latest => Self::of_unsettled(stream, types).unwrap_or(worst),
-            _ => worst,
-        }
+        worst
     }
 
     /// Explains why a stream has not settled although it has ACKed all responses. Returns `None` if only removals are left: a
     /// listener drains for ten minutes, and requests follow the new configuration in that time.
     fn of_unsettled(stream: &StreamStatus, types: &ResourceTypes) -> Option<Self> {
-        let all = || stream.types().iter();
-        let unanswered = all().find_map(|ty| Self::of_unanswered(stream, ty, types));
+        let requested = stream.types();
+        let unanswered = requested
+            .iter()
+            .find_map(|ty| Self::of_unanswered(stream, ty, types));
         let Some(since) = stream.unsettled_since() else {
             return unanswered;
         };
-        let has = |url| all().any(|ty| *ty.type_url() == url);
-        let reason = if stream.generation().is_none() {
-            UNPUBLISHED.to_owned()
-        } else if has(ENDPOINT) && !has(CLUSTER) && all().any(TypeStatus::is_wildcard) {
-            "has not requested clusters".to_owned()
-        } else if unanswered.is_some() {
+        if stream.generation().is_none() {
+            return Some(Self::behind(since, UNPUBLISHED));
+        }
+        // A client with a wildcard is a proxy, so its clusters should have come before its endpoints.
+        let has_wildcard = requested.iter().any(TypeStatus::is_wildcard);
+        if has_wildcard && has_requested(stream, &ENDPOINT) && !has_requested(stream, &CLUSTER) {
+            return Some(Self::behind(since, "has not requested clusters"));
+        }
+        if unanswered.is_some() {
             return unanswered;
-        } else if all().any(|ty| ty.transition().delayed_removals_len() > 0) {
+        }
+        let delays_removals = requested
+            .iter()
+            .any(|ty| ty.transition().delayed_removals_len() > 0);
+        if delays_removals {
             return None;
-        } else {
-            "has not been sent the newest publication".to_owned()
-        };
-        Some(Self::behind(since, reason))
+        }
+        Some(Self::behind(
+            since,
+            "has not been sent the newest publication",
+        ))
     }
 
     pub(crate) fn of_type(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
@@ -112,11 +151,10 @@ impl NodeVerdict {
     }
 
     fn of_responses(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
-        let resource_type = || types.get(ty.type_url().as_str());
         if let Some(rejection) = ty.rejection() {
             // Envoy ends some messages with a line break, which the engine has escaped.
             let message = rejection.message().trim_end_matches("\\n");
-            let mut reason = format!("{} NACK: {message}", resource_type().short_name());
+            let mut reason = format!("{} NACK: {message}", short_name(ty, types));
             if stream.rejects_only_draining(ty.type_url()) {
                 reason += "; only a draining listener uses this secret";
             }
@@ -124,19 +162,26 @@ impl NodeVerdict {
                 state: NodeState::Nacking,
                 since: rejection.since(),
                 reason: Some(reason),
+                waits_for_secrets: false,
             };
         }
         if let Some(missing) = Self::of_missing_secrets(stream, ty) {
             return missing;
         }
-        if let Some(sent) = ty.sent().filter(|_| ty.is_pending()) {
+        if let Some(sent) = ty.sent()
+            && ty.is_pending()
+        {
             // Without the version, nodes that wait for the same update have the same reason.
-            let reason = ["waits for the ACK of ", resource_type().short_name()].concat();
+            let reason = format!("waits for the ACK of {}", short_name(ty, types));
             return Self::behind(sent.at(), reason);
         }
-        let accepted = ty.accepted().map(|accepted| accepted.at());
-        let latest = || Self::latest(accepted.unwrap_or_else(|| stream.connected_since()));
-        Self::of_delay(ty, types).unwrap_or_else(latest)
+        if let Some(delayed) = Self::of_delay(ty, types) {
+            return delayed;
+        }
+        match ty.accepted() {
+            Some(accepted) => Self::latest(accepted.at()),
+            None => Self::latest(stream.connected_since()),
+        }
     }
 
     /// Envoy ACKs a listener or cluster without its secret, and then fails each handshake.
@@ -147,15 +192,15 @@ impl NodeVerdict {
         }
         let (first, others) = secrets.split_first()?;
         let (user_type, user) = &first.needed_by;
-        let mut reason = format!(
-            "waits for the source of SDS {}, which is not published, but the {} {user} needs it",
+        let mut details = format!(
+            " {}, which is not published, but the {} {user} needs it",
             first.name,
             type_name(user_type)
         );
         if !others.is_empty() {
-            reason += &format!("; and for {} more", others.len());
+            details += &format!("; and for {} more", others.len());
         }
-        Some(Self::behind(since, reason))
+        Some(Self::waiting_for_source(since, ty, "SDS", &details))
     }
 
     /// Each type can have its own source, and one without a publication answers nothing. A stream stays settled if it requests such a
@@ -170,41 +215,39 @@ impl NodeVerdict {
         }
         let is_needed = stream.unsettled_since().is_some() || *ty.type_url() == SECRET;
         let is_subscribed = ty.is_wildcard() || (ty.names() > 0 && is_needed);
-        if !is_subscribed || ty.sent().is_some() || ty.accepted_version().is_some() {
+        let is_answered = ty.sent().is_some() || ty.accepted_version().is_some();
+        if !is_subscribed || is_answered {
             return None;
         }
         // A client requests a type after the response that refers to it.
-        let acks = stream
-            .types()
-            .iter()
-            .filter_map(|ty| Some(ty.accepted()?.at()));
-        let since = stream.unsettled_since().or_else(|| acks.max());
-        let reason = match stream.generation() {
-            None => UNPUBLISHED.to_owned(),
-            Some(_) => {
-                let ty = types.get(ty.type_url().as_str());
-                format!("waits for the source of {}", ty.short_name())
-            }
-        };
-        Some(Self::behind(
-            since.unwrap_or_else(|| stream.connected_since()),
-            reason,
+        let since = stream.unsettled_since().unwrap_or_else(|| last_ack(stream));
+        if stream.generation().is_none() {
+            return Some(Self::behind(since, UNPUBLISHED));
+        }
+        Some(Self::waiting_for_source(
+            since,
+            ty,
+            &short_name(ty, types),
+            "",
         ))
     }
 
     /// A SotW client that reconnects does not name its resources, so it counts as waiting even if it has a version of a pending one.
     fn of_pending(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Option<Self> {
         let (first, len) = ty.awaited()?;
-        let kind = types.get(ty.type_url().as_str()).short_name().to_owned();
-        let names = Vec::from_iter(first.iter().map(Name::as_str)).join(", ");
-        let more = match len - first.len() {
-            0 => String::new(),
-            more => format!(" and {more} more"),
-        };
-        let since = stream.unsettled_since();
-        Some(Self::behind(
-            since.unwrap_or_else(|| stream.connected_since()),
-            format!("waits for the source of {kind} {names}{more}"),
+        let names: Vec<_> = first.iter().map(Name::as_str).collect();
+        let mut details = format!(" {}", names.join(", "));
+        if len > first.len() {
+            details += &format!(" and {} more", len - first.len());
+        }
+        let since = stream
+            .unsettled_since()
+            .unwrap_or_else(|| stream.connected_since());
+        Some(Self::waiting_for_source(
+            since,
+            ty,
+            &short_name(ty, types),
+            &details,
         ))
     }
 
@@ -213,9 +256,10 @@ impl NodeVerdict {
         let delayed = ty.transition().delayed_updates().first()?;
         let resource = delayed.name();
         let awaits = delayed.awaits();
-        let name = types.get(ty.type_url().as_str()).short_name().to_owned();
+        let name = short_name(ty, types);
         let mut reason = format!("{name} {resource} waits for the cluster {awaits}");
-        if (delayed.unit_type(), delayed.unit()) != (ty.type_url(), resource) {
+        let is_own_unit = delayed.unit_type() == ty.type_url() && delayed.unit() == resource;
+        if !is_own_unit {
             reason += &format!(", in the unit {}", delayed.unit());
         }
         // The time that remains is in the view of the node, so that equal reasons stay equal.
@@ -224,4 +268,21 @@ impl NodeVerdict {
         }
         Some(Self::behind(delayed.since(), reason))
     }
+}
+
+fn short_name(ty: &TypeStatus, types: &ResourceTypes) -> String {
+    types.get(ty.type_url().as_str()).short_name().to_owned()
+}
+
+fn has_requested(stream: &StreamStatus, url: &TypeUrl) -> bool {
+    stream.types().iter().any(|ty| ty.type_url() == url)
+}
+
+/// The start of the stream if its client has ACKed nothing.
+fn last_ack(stream: &StreamStatus) -> SystemTime {
+    let acks = stream
+        .types()
+        .iter()
+        .filter_map(|ty| Some(ty.accepted()?.at()));
+    acks.max().unwrap_or_else(|| stream.connected_since())
 }

@@ -94,9 +94,32 @@ pub enum RequestOutcome {
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct WayStep {
     pub(crate) label: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) code: Option<StepCode>,
     pub(crate) text: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<FieldPlace>,
+}
+
+/// Marks the steps that the command and the fleet page must recognize to shorten a long list of routes.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum StepCode {
+    VirtualHost,
+    /// A route whose path does not match.
+    Skipped,
+    /// A route whose path matches, while another condition does not.
+    NearMiss,
+}
+
+impl StepCode {
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::VirtualHost => "virtual host",
+            Self::Skipped => "skipped",
+            Self::NearMiss => "near miss",
+        }
+    }
 }
 
 impl Explanation {

@@ -188,6 +188,9 @@ pub struct NodeVerdict {
     pub since: SystemTime,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
+    /// Only the progress of a command reports it, as [`WAITS_FOR_SECRETS`].
+    #[serde(skip)]
+    pub waits_for_secrets: bool,
 }
 
 /// Ordered by urgency.
@@ -269,7 +272,13 @@ pub struct NoteJson {
 pub struct NamedReason {
     pub name: String,
     pub reason: String,
+    /// For a waiting node: [`WAITS_FOR_SECRETS`] or `other`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
 }
+
+/// The code of a node that waits for secrets which no source has published.
+pub const WAITS_FOR_SECRETS: &str = "waits_for_secrets";
 
 /// The subcommand of `portolan` that ends a problem.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]

@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { Document } from "./service.js";
 
-/** @typedef {{ label: string, text: string }} Step */
+/** @typedef {{ label: string, code?: string, text: string }} Step */
 
 /** @typedef {{ kind: string, summary: string, request: { curl: string } }} RequestChange */
 
@@ -70,7 +70,7 @@ export function explainSection(name) {
 /** @param {{ steps: Step[], caveat: string | null }} explanation */
 function steps({ steps, caveat }) {
   /** @param {Step} step */
-  const isSkipped = ({ label }) => label === "skipped" || label === "near miss";
+  const isSkipped = ({ code }) => code === "skipped" || code === "near_miss";
   const shown = new Set(steps.filter(isSkipped).slice(-MAX_SKIPPED));
   const rows = steps.filter((step) => !isSkipped(step) || shown.has(step));
   const hidden = steps.length - rows.length;

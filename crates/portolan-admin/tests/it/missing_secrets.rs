@@ -51,6 +51,7 @@ async fn a_node_is_behind_while_it_lacks_the_secret_of_a_listener() {
     assert_eq!(node(&bed).await["reason"], reason);
     let progress = bed.json("/api/v1/progress").await;
     assert_eq!(progress["waiting"]["first"][0]["reason"], reason);
+    assert_eq!(progress["waiting"]["first"][0]["code"], "waits_for_secrets");
 
     bed.publish("edge", resources("other", &["other"]));
     ack_all(&mut client).await;

@@ -12,7 +12,7 @@ use super::source::{ConfigFiles, place};
 use crate::files::FileOptions;
 use crate::findings::some_of;
 use crate::print::say;
-use crate::remote::{Remote, RemoteArgs, encode};
+use crate::remote::{Remote, RemoteArgs, encode, uncoded};
 use crate::terminal::escape;
 
 /// The number of earlier routes that are shown without `--all`.
@@ -168,10 +168,19 @@ impl RequestArgs {
     }
 }
 
+fn code_of(step: &Value) -> Option<&str> {
+    step["code"].as_str().or_else(|| uncoded::step(step))
+}
+
 fn describe(explanation: &Value, shows_all: bool) -> String {
     let steps = list(explanation, "steps");
-    let count = |label: &str| steps.iter().filter(|step| step["label"] == label).count();
-    let near = count("near miss");
+    let count = |code: &str| {
+        steps
+            .iter()
+            .filter(|step| code_of(step) == Some(code))
+            .count()
+    };
+    let near = count("near_miss");
     let other = count("skipped");
     // The routes whose path matches are the most useful, so the others yield to them.
     let (mut near_left, mut other_left) = match near + other {
@@ -181,12 +190,13 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
     };
     let mut hidden = near + other - near_left - other_left;
     let mut rows: Vec<(String, String, Option<String>)> = Vec::new();
+    let mut is_in_host = false;
     for step in steps {
-        let left = match step["label"].as_str() {
-            Some("near miss") => &mut near_left,
+        let left = match code_of(step) {
+            Some("near_miss") => &mut near_left,
             Some("skipped") => &mut other_left,
-            _ => {
-                if hidden > 0 && rows.iter().any(|(label, ..)| label == "virtual host") {
+            code => {
+                if hidden > 0 && is_in_host {
                     rows.push((
                         "skipped".to_owned(),
                         format!("{hidden} routes; --all lists them"),
@@ -194,6 +204,7 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
                     ));
                     hidden = 0;
                 }
+                is_in_host |= code == Some("virtual_host");
                 rows.push((text(&step["label"]), text(&step["text"]), place(step)));
                 continue;
             }

@@ -1,8 +1,13 @@
 //! The course of each command that changes something: preview, question, command, progress.
+//!
+//! `portolan rollback edge` first posts its body as a dry run, and prints the preview: the target is `4f2a`. The operator confirms, and
+//! the command posts the body again, now with `to: 4f2a` and the `expect` of the preview. A commit in between therefore cannot
+//! change the target. A [`Watch`] then follows the ACKs of the nodes.
 
 use std::io::{BufRead as _, Read as _};
 use std::time::Duration;
 
+use http::StatusCode;
 use portolan::admin::api::CommandReport;
 use serde_json::{Value, json};
 
@@ -53,36 +58,36 @@ impl Action {
         let path = format!("commands/{}", self.route);
         let answer = self.preview(&path, remote).await?;
         let preview: CommandReport = typed(&answer)?;
-        match (json, self.args.dry_run) {
-            (false, _) => describe(&preview).print(),
-            (true, true) => print_json(&json!({ "command": answer })),
-            (true, false) if !self.args.yes => describe(&preview).print_to_stderr(),
-            (true, false) => {}
+        if !json {
+            describe(&preview).print();
+        } else if self.args.dry_run {
+            print_json(&json!({ "command": answer }));
+        } else if !self.args.yes {
+            // The operator must see the preview before the question, but the standard output is for the JSON.
+            describe(&preview).print_to_stderr();
         }
         if self.args.dry_run {
             return Ok(Exit::Good);
         }
         self.sign()?;
         // The command must do what the person has seen, although the state can change in between.
-        for (field, value) in [
-            ("to", preview.to.map(String::from)),
-            ("expect", preview.expect),
-        ] {
-            if let Some(value) = value {
-                self.body[field] = value.into();
-            }
+        if let Some(to) = preview.to {
+            self.body["to"] = String::from(to).into();
+        }
+        if let Some(expect) = preview.expect {
+            self.body["expect"] = expect.into();
         }
         self.body["dry_run"] = false.into();
-        let report = remote
-            .post(&path, &self.body)
-            .await
-            .map_err(|mut failure| {
-                let unknown = "; the command may have taken effect, see `portolan status`";
+        let report = match remote.post(&path, &self.body).await {
+            Ok(report) => report,
+            Err(mut failure) => {
+                // Without a status, the connection may have failed after the control plane took the command.
                 if failure.status.is_none() {
-                    failure.text.push_str(unknown);
+                    failure.text += "; the command may have taken effect, see `portolan status`";
                 }
-                failure
-            })?;
+                return Err(failure);
+            }
+        };
         let watch = Watch {
             target: &self.body,
             limit: self.args.wait,
@@ -102,54 +107,64 @@ impl Action {
 
     async fn preview(&mut self, path: &str, remote: &mut Remote) -> Result<Value, Failure> {
         self.body["dry_run"] = true.into();
-        match remote.post(path, &self.body).await {
-            Err(failure)
-                if failure.text.contains("unknown field") && self.body["read_source"] == true =>
-            {
-                eprintln!(
-                    "WARNING: this control plane is of an earlier release, so it may not have read the last changes of the source"
-                );
-                if let Some(fields) = self.body.as_object_mut() {
-                    fields.retain(|name, _| name != "read_source" && name != "force");
-                }
-                remote.post(path, &self.body).await
-            }
-            answer => answer,
+        let answer = remote.post(path, &self.body).await;
+        if !is_invalid(&answer) || self.body["read_source"] != true {
+            return answer;
         }
+        // An earlier release rejects the fields that it does not know. A second dry run shows whether they were the cause.
+        if let Some(fields) = self.body.as_object_mut() {
+            fields.remove("read_source");
+            fields.remove("force");
+        }
+        let answer = remote.post(path, &self.body).await;
+        if !is_invalid(&answer) {
+            eprintln!(
+                "WARNING: this control plane is of an earlier release, so it may not have read the last changes of the source"
+            );
+        }
+        answer
     }
 
     /// Asks the questions, and adds the author and the reason.
     fn sign(&mut self) -> Result<(), Failure> {
         let mut reason = self.args.reason.take();
         if !self.args.yes {
-            let answer = ask("\nProceed? [y/N] ");
-            if !matches!(
-                answer.as_deref().map(str::to_lowercase).as_deref(),
-                Some("y" | "yes")
-            ) {
-                let hint = if answer.is_none() {
-                    "; without a terminal, use --yes"
-                } else {
-                    ""
-                };
-                return Err(Failure {
-                    code: Some("declined".to_owned()),
-                    ..format!("nothing happened, because you did not confirm{hint}").into()
-                });
+            confirm()?;
+            if reason.is_none() {
+                reason = ask("Reason, for the record: ");
             }
-            reason = reason.or_else(|| ask("Reason, for the record: "));
         }
-        let user = || {
-            ["USER", "USERNAME", "LOGNAME"]
-                .into_iter()
-                .find_map(variable)
-        };
         let author = self.args.author.take().or_else(user).or_else(account);
-        let reason = reason.filter(|reason| !reason.trim().is_empty());
         self.body["author"] = author.as_deref().unwrap_or("unknown").into();
-        self.body["reason"] = reason.as_deref().unwrap_or("no reason given").into();
+        self.body["reason"] = match reason {
+            Some(reason) if !reason.trim().is_empty() => reason.into(),
+            _ => "no reason given".into(),
+        };
         Ok(())
     }
+}
+
+fn is_invalid(answer: &Result<Value, Failure>) -> bool {
+    matches!(answer, Err(failure) if failure.status == Some(StatusCode::BAD_REQUEST))
+}
+
+fn confirm() -> Result<(), Failure> {
+    let hint = match ask("\nProceed? [y/N] ") {
+        Some(answer) if matches!(answer.to_lowercase().as_str(), "y" | "yes") => return Ok(()),
+        Some(_) => "",
+        None => "; without a terminal, use --yes",
+    };
+    let mut failure = Failure::from(format!(
+        "nothing happened, because you did not confirm{hint}"
+    ));
+    failure.code = Some("declined".to_owned());
+    Err(failure)
+}
+
+fn user() -> Option<String> {
+    ["USER", "USERNAME", "LOGNAME"]
+        .into_iter()
+        .find_map(variable)
 }
 
 /// The name of the user where no variable has it, as in most containers.
@@ -170,8 +185,10 @@ fn ask(question: &str) -> Option<String> {
     if !answer.ends_with('\n') {
         eprintln!();
     }
-    read.is_ok_and(|len| len > 0)
-        .then(|| answer.trim().to_owned())
+    match read {
+        Ok(0) | Err(_) => None,
+        Ok(_) => Some(answer.trim().to_owned()),
+    }
 }
 
 fn describe(preview: &CommandReport) -> Lines {

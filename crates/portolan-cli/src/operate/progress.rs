@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use portolan::admin::api::ProgressJson;
+use portolan::admin::api::{NamedReason, ProgressJson, WAITS_FOR_SECRETS};
 use portolan::steering::ConfigId;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Exit;
 use super::output::{Lines, count};
-use crate::remote::{Remote, encode};
+use crate::remote::{Remote, encode, uncoded};
 
 const INTERVAL: Duration = Duration::from_millis(400);
 
@@ -137,11 +137,15 @@ impl Watch<'_> {
 
 /// As after a restart without a valid source. Only the listed nodes can be judged.
 fn only_waits_for_secrets(progress: &ProgressJson) -> bool {
-    let mut waiting = progress.waiting.first.iter();
     progress.waiting.count > 0
         && progress.rolling_out.count == 0
         && progress.replicas.count == 0
-        && waiting.all(|node| node.reason.starts_with("waits for the source of SDS"))
+        && progress.waiting.first.iter().all(waits_for_secrets)
+}
+
+fn waits_for_secrets(node: &NamedReason) -> bool {
+    let code = node.code.as_deref().or_else(|| uncoded::waiting_node(node));
+    code == Some(WAITS_FOR_SECRETS)
 }
 
 fn summary(progress: &ProgressJson) -> String {

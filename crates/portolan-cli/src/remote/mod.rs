@@ -2,6 +2,7 @@
 
 mod clock;
 mod tls;
+pub(crate) mod uncoded;
 
 use std::error::Error;
 use std::path::PathBuf;

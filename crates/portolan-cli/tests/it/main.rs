@@ -8,6 +8,7 @@
 mod bootstrap;
 mod check;
 mod deploy;
+mod earlier_server;
 mod explain;
 mod folders;
 mod load_reports;

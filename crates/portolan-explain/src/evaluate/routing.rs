@@ -10,6 +10,7 @@ use super::filters::{Alternative, Passage};
 use super::inputs::Part;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
+use crate::explanation::StepCode;
 use crate::model::intake::{EarlyEnd, Prepared, is_grpc};
 use crate::model::manager::{ManagerModel, RouteSource};
 use crate::model::path::without_parameters;
@@ -104,7 +105,7 @@ impl<'a> Way<'a> {
                 .inputs
                 .add_name(Part::Host, &host.name, &host.domains);
         }
-        self.step("virtual host", &host.name, Some(&host.place));
+        self.coded_step(StepCode::VirtualHost, &host.name, Some(&host.place));
         if host.config.require_tls() != TlsRequirementType::None && request.scheme != "https" {
             if host.config.require_tls() == TlsRequirementType::ExternalOnly {
                 self.doubt("require_tls depends on the client's address");
@@ -171,9 +172,9 @@ impl<'a> Way<'a> {
             .iter()
             .map(|rule| why_not(rule, rule.fit(holds)))
             .collect();
-        for (at, (label, reason)) in skipped.into_iter().enumerate() {
-            self.step(
-                label,
+        for (at, (code, reason)) in skipped.into_iter().enumerate() {
+            self.coded_step(
+                code,
                 format_args!("{}: needs that {reason}", host.title(at)),
                 Some(&host.place_of(at)),
             );
@@ -218,13 +219,13 @@ impl<'a> Way<'a> {
 }
 
 /// A route whose path matches is a near miss, which the command always shows.
-fn why_not(rule: &RouteRule, fit: Fit<'_>) -> (&'static str, String) {
+fn why_not(rule: &RouteRule, fit: Fit<'_>) -> (StepCode, String) {
     match fit {
         Fit::Fails(clause) if !std::ptr::eq(clause, &rule.clauses[0]) => {
-            ("near miss", clause.to_string())
+            (StepCode::NearMiss, clause.to_string())
         }
-        Fit::Never(reason) => ("near miss", reason.to_owned()),
-        _ => ("skipped", rule.clauses[0].to_string()),
+        Fit::Never(reason) => (StepCode::NearMiss, reason.to_owned()),
+        _ => (StepCode::Skipped, rule.clauses[0].to_string()),
     }
 }
 

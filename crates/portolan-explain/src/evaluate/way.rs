@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::inputs::Part;
 use super::{Arrival, Evaluator, ListenerChoice};
 use crate::budget::Budget;
-use crate::explanation::WayStep;
+use crate::explanation::{StepCode, WayStep};
 use crate::model::FieldPlace;
 use crate::model::chain::{ChainEnd, ListenerChain};
 use crate::model::listener::{DESTINATION, ListenerModel};
@@ -103,6 +103,7 @@ impl<'a> Way<'a> {
         let text = out.to_string();
         out.steps.push(WayStep {
             label: "outcome",
+            code: None,
             text,
             source: None,
         });
@@ -119,8 +120,23 @@ impl<'a> Way<'a> {
         let source = source.cloned();
         self.out.steps.push(WayStep {
             label,
+            code: None,
             text,
             source,
+        });
+    }
+
+    pub(super) fn coded_step(
+        &mut self,
+        code: StepCode,
+        text: impl Display,
+        source: Option<&FieldPlace>,
+    ) {
+        self.out.steps.push(WayStep {
+            label: code.label(),
+            code: Some(code),
+            text: text.to_string(),
+            source: source.cloned(),
         });
     }
 
