@@ -83,7 +83,7 @@ impl Steering {
             .map(|order| FleetChange::Release(order.id));
         let retries = state.failed().map(|cohort| FleetChange::Retry(cohort.id));
         let changes: Vec<_> = retries.chain(release).collect();
-        if changes.is_empty() && fleet.error().is_none() {
+        if changes.is_empty() && fleet.outage().is_none() {
             return Err(SteeringError::NothingToRelease);
         }
         self.command_fleet(changes, Unreadable::IsDiscarded).await
@@ -117,9 +117,13 @@ impl Steering {
     /// # Errors
     /// No such rollout is in progress, another replica has completed it, or the store failed.
     pub async fn cancel_shared_rollout(&self, id: ConfigId) -> Result<(), SteeringError> {
-        let tested = self.groups.fleet.tested(id);
-        self.end_cohort(id, FleetChange::Fail(id, self.cancellation(), tested, None))
-            .await
+        let change = FleetChange::Fail {
+            cohort: id,
+            reason: self.cancellation(),
+            tested: self.groups.fleet.tested(id),
+            nacked_in: None,
+        };
+        self.end_cohort(id, change).await
     }
 
     /// Skips the remaining steps and checks of a [shared rollout](FleetStatus::rollouts).
@@ -135,7 +139,7 @@ impl Steering {
         let groups = Arc::clone(&self.groups);
         let joining = async move {
             groups.coordinator.pass(groups.all(), Joining::AtOnce).await;
-            if groups.fleet.error().is_none() {
+            if groups.fleet.outage().is_none() {
                 let _ = groups.fleet.sync(Unreadable::Fails).await;
             }
             refresh(&groups).await;
@@ -218,7 +222,7 @@ impl Steering {
 
     /// Reads the changes of other replicas. If the store fails, the command reports it.
     async fn read_fleet(&self) {
-        if self.groups.fleet.error().is_none() {
+        if self.groups.fleet.outage().is_none() {
             let groups = Arc::clone(&self.groups);
             let reading = async move {
                 let _ = groups.fleet.sync(Unreadable::Fails).await;

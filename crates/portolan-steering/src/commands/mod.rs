@@ -11,6 +11,7 @@ use crate::archive::has_inline_secret;
 use crate::configuration::{ConfigId, Target, describe, set_of};
 use crate::decisions::{DecisionChange, Decisions, Until};
 use crate::driver::Driver;
+use crate::fleet::Outage;
 use crate::fleet::order::Revision;
 use crate::group::{Group, PlacedNode, Placement, PlannedStep, Reception};
 use crate::quarantine::QuarantineChange;
@@ -168,7 +169,7 @@ impl Steering {
         let is_reported = of_groups
             .iter()
             .any(|hold| hold.cause == HoldCause::StoreFailed);
-        if !is_reported && let Some((reason, since)) = self.groups.fleet.error() {
+        if !is_reported && let Some(Outage { reason, since }) = self.groups.fleet.outage() {
             holds.push(Hold {
                 group: String::new(),
                 cause: HoldCause::StoreFailed,

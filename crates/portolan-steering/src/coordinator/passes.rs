@@ -1,5 +1,6 @@
 //! Passes over the groups of a replica. A pass locks one group at a time, and lets other tasks run in between.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +9,15 @@ use portolan_core::internal::lock;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::cohorts::{Cohorts, Joining};
-use super::intake::spread;
-use super::member::{BATCH, Member};
+use super::cohorts::Cohorts;
+use super::intake::{Joining, spread};
+use super::visit::{BATCH, Visited, first_labelled_step, visit_all};
 use super::withheld;
 use crate::configuration::ConfigId;
 use crate::driver::{Driver, IDLE_TICK, PAUSE, TICK};
 use crate::fleet::{
-    CohortProgress, Fleet, FleetChange, FleetState, ReplicaReport, View, VoteSubject,
+    CohortProgress, FirstRead, Fleet, FleetChange, FleetState, ReplicaReport, Resolver, View,
+    VoteSubject,
 };
 
 /// A correction has this time and the [`spread`] of a failed cohort to reach all groups and replicas. The remaining groups then start
@@ -24,6 +26,7 @@ const CORRECTION: Duration = Duration::from_secs(15);
 /// The votes that a replica reports, those with the most voters first.
 const MAX_REPORTED_VOTES: usize = 256;
 
+/// The voters of each subject, at most a quorum.
 type Votes = BTreeMap<VoteSubject, BTreeSet<String>>;
 
 #[derive(Debug)]
@@ -56,7 +59,9 @@ impl Coordinator {
         while let Some(drivers) = drivers() {
             let began = clock.elapsed();
             let tick = self.pass(drivers, Joining::Gathered).await;
-            sleep(((clock.elapsed() - began) * 4).clamp(PAUSE, TICK)).await;
+            // The pause grows with the work, so that constant news does not keep a thread busy with passes.
+            let took = clock.elapsed() - began;
+            sleep(Duration::clamp(took * 4, PAUSE, TICK)).await;
             tokio::select! {
                 biased;
                 () = self.fleet.needs_pass.notified() => {}
@@ -65,85 +70,53 @@ impl Coordinator {
         }
     }
 
+    /// Returns the time until the next pass, unless only news can cause one.
     pub(crate) async fn pass(
         &self,
         drivers: Vec<Arc<Driver>>,
         joining: Joining,
     ) -> Option<Duration> {
         let mut memory = self.memory.lock().await;
-        self.fleet.pass(&mut memory, drivers, joining).await
-    }
-}
+        let fleet = &*self.fleet;
+        let before = fleet.view();
+        // This comes before the state is taken, so that a view with `Done` never has the state from before the read.
+        let read = lock(&fleet.exchange).first_read();
+        let groups = visit_all(&drivers, &before).await;
 
-impl Fleet {
-    /// Returns the time until the next pass, unless only news can cause one.
-    async fn pass(
-        &self,
-        memory: &mut Memory,
-        drivers: Vec<Arc<Driver>>,
-        joining: Joining,
-    ) -> Option<Duration> {
-        let before = self.view();
-        let mut groups = Vec::with_capacity(drivers.len());
-        // The state that this pass publishes is at least as new as this result.
-        let read = {
-            let exchange = lock(&self.exchange);
-            if exchange.is_read {
-                Some(Ok(()))
-            } else {
-                exchange.error.as_ref().map(|(error, _)| Err(error.clone()))
-            }
+        if read != FirstRead::Pending {
+            restore_order(fleet, &groups);
+        }
+        retry_corrected(fleet, &mut memory.retries, &groups);
+        let judged = memory.cohorts.advance(fleet, &groups, joining).await;
+        let is_busy = !judged.reports.is_empty() || memory.cohorts.is_gathering();
+
+        let own_votes = own_votes(fleet, &groups);
+        let mut report = ReplicaReport {
+            cohorts: judged.reports,
+            first_step: None,
+            votes: most_supported(&own_votes),
         };
-        for batch in drivers.chunks(BATCH) {
-            for driver in batch {
-                groups.push((Arc::clone(driver), driver.group().summary(&before)));
-            }
-            yield_now().await;
+        // Only judges need the step. Without them, the report of an idle replica stays empty, and costs no write.
+        if !judged.cohorts.is_empty() {
+            report.first_step = first_labelled_step(&groups);
         }
-        if read.is_some() {
-            self.restore_order(&groups);
-        }
-        self.retry_corrected(&mut memory.retries, &groups);
-        let (cohorts, judged) = memory.cohorts.judge(self, &groups, joining).await;
-        let (votes, quorums) = self.count_votes(&groups);
-        let first_step = groups
-            .iter()
-            .filter_map(|(_, group)| group.first_step)
-            .min();
-        let is_busy = !cohorts.is_empty() || memory.cohorts.is_gathering();
-        let report = ReplicaReport {
-            cohorts,
-            first_step: first_step.filter(|_| !judged.is_empty()),
-            votes,
-        };
-        if std::mem::replace(&mut lock(&self.exchange).own, report.clone()) != report {
-            self.needs_sync.notify_one();
-        }
-        let state = self.state();
-        self.note_progress(&state, &groups, &memory.cohorts);
-        let resolver = state.rollback.as_ref().map(|order| {
-            let known = before
-                .resolver
-                .clone()
-                .filter(|resolver| resolver.order == *order);
-            known.unwrap_or_else(|| {
-                Arc::new(self.resolver(
-                    order.clone(),
-                    &Vec::from_iter(drivers.iter().map(|driver| driver.group().past())),
-                ))
-            })
-        });
+        let quorums = quorums(fleet, own_votes);
+        fleet.set_report(report);
+
+        let state = fleet.state();
+        note_progress(fleet, &state, &groups, &memory.cohorts);
+        let resolver = resolver(fleet, &state, &before, &drivers);
         let is_waiting = state.running().next().is_some() || !memory.retries.is_empty();
         let view = View {
             withheld: withheld::update(&before.withheld, &state, &groups).await,
             state,
             read,
             resolver,
-            judged,
+            judged: judged.cohorts,
             quorums,
         };
         if view != *before {
-            self.publish(view, &before, &drivers).await;
+            publish(fleet, view, &before, &drivers).await;
         }
         if is_busy {
             Some(TICK)
@@ -153,104 +126,144 @@ impl Fleet {
             None
         }
     }
+}
 
-    /// Wakes the groups that the new view concerns. A large change joins its cohort in many portions, so waking all groups for
-    /// each of them would take quadratic time.
-    async fn publish(&self, view: View, before: &View, drivers: &[Arc<Driver>]) {
-        let view = Arc::new(view);
-        // The view comes first. A group that changes during the loop has then either read it, or is woken.
-        self.view.send_replace(Arc::clone(&view));
-        for batch in drivers.chunks(BATCH) {
-            let concerned = batch.iter();
-            concerned
-                .filter(|driver| driver.group().is_concerned(before, &view))
-                .for_each(|driver| driver.wake());
-            yield_now().await;
+/// Wakes the groups that the new view concerns. A large change joins its cohort in many portions, so waking all groups for
+/// each of them would take quadratic time.
+async fn publish(fleet: &Fleet, view: View, before: &View, drivers: &[Arc<Driver>]) {
+    let view = Arc::new(view);
+    // The view comes first. A group that changes during the loop has then either read it, or is woken.
+    fleet.view.send_replace(Arc::clone(&view));
+    for batch in drivers.chunks(BATCH) {
+        for driver in batch {
+            let is_concerned = driver.group().is_concerned(before, &view);
+            if is_concerned {
+                driver.wake();
+            }
         }
+        yield_now().await;
     }
+}
 
-    /// A group can know a rollback of the fleet that the store has lost, never got, or cannot return now.
-    fn restore_order(&self, groups: &[Member]) {
-        let orders = groups.iter().filter_map(|(_, group)| group.order.as_ref());
-        let newest = orders.max_by_key(|order| order.id);
-        if let Some(order) = newest.filter(|order| order.id > self.state().last_order()) {
-            let requester = order.requester.as_deref().map(Arc::from);
-            self.decide(FleetChange::Rollback(order.clone()), requester);
-        }
+/// A group can know a rollback of the fleet that the store has lost, never got, or cannot return now.
+fn restore_order(fleet: &Fleet, groups: &[Visited]) {
+    let orders = groups
+        .iter()
+        .filter_map(|group| group.summary.order.as_ref());
+    let Some(newest) = orders.max_by_key(|order| order.id) else {
+        return;
+    };
+    if newest.id > fleet.state().last_order() {
+        let requester = newest.requester.as_deref().map(Arc::from);
+        fleet.decide(FleetChange::Rollback(newest.clone()), requester);
     }
+}
 
-    fn retry_corrected(&self, retries: &mut BTreeMap<ConfigId, Duration>, groups: &[Member]) {
-        let state = self.state();
-        let now = self.settings.clock.elapsed();
-        for cohort in groups.iter().filter_map(|(_, group)| group.corrected) {
+/// The resolver for the rollback of the fleet. An order keeps its resolver, so that later models do not move its targets.
+fn resolver(
+    fleet: &Fleet,
+    state: &FleetState,
+    before: &View,
+    drivers: &[Arc<Driver>],
+) -> Option<Arc<Resolver>> {
+    let order = state.rollback.as_ref()?;
+    if let Some(known) = &before.resolver
+        && known.order == *order
+    {
+        return Some(Arc::clone(known));
+    }
+    let mut pasts = Vec::with_capacity(drivers.len());
+    for driver in drivers {
+        pasts.push(driver.group().past());
+    }
+    Some(Arc::new(fleet.resolver(order.clone(), &pasts)))
+}
+
+/// Releases a failed cohort some time after a group of its canaries has got another model, see [`CORRECTION`].
+fn retry_corrected(fleet: &Fleet, retries: &mut BTreeMap<ConfigId, Duration>, groups: &[Visited]) {
+    let state = fleet.state();
+    let now = fleet.settings.clock.elapsed();
+    for group in groups {
+        if let Some(cohort) = group.summary.corrected {
             let spread = state.cohort(cohort).map(spread).unwrap_or_default();
             retries.entry(cohort).or_insert(now + CORRECTION + spread);
         }
-        retries.retain(|cohort, due| {
-            if *due <= now {
-                self.decide(FleetChange::Retry(*cohort), None);
-            }
-            *due > now
-        });
     }
+    for (cohort, due) in &*retries {
+        if *due <= now {
+            fleet.decide(FleetChange::Retry(*cohort), None);
+        }
+    }
+    retries.retain(|_, due| *due > now);
+}
 
-    /// Returns the votes for the other replicas, and those that have a quorum.
-    fn count_votes(&self, groups: &[Member]) -> (Vec<(VoteSubject, BTreeSet<String>)>, Votes) {
-        let quorum = self.settings.quorum;
-        let add = |all: &mut Votes, (subject, voters): &(VoteSubject, BTreeSet<String>)| {
-            let known = all.entry(*subject).or_default();
-            for voter in voters {
-                if known.len() < quorum {
-                    known.insert(voter.clone());
-                }
-            }
-        };
-        let mut all = BTreeMap::new();
-        groups
-            .iter()
-            .flat_map(|(_, group)| &group.votes)
-            .for_each(|vote| add(&mut all, vote));
-        let mut own = Vec::from_iter(all.clone());
-        own.sort_by_key(|(_, voters)| std::cmp::Reverse(voters.len()));
-        own.truncate(MAX_REPORTED_VOTES);
-        for (report, _) in lock(&self.exchange).others.values() {
-            report.votes.iter().for_each(|vote| add(&mut all, vote));
-        }
-        all.retain(|_, voters| voters.len() >= quorum);
-        (own, all)
+fn own_votes(fleet: &Fleet, groups: &[Visited]) -> Votes {
+    let mut votes = Votes::new();
+    for group in groups {
+        add_votes(&mut votes, &group.summary.votes, fleet.settings.quorum);
     }
+    votes
+}
 
-    fn note_progress(&self, state: &FleetState, groups: &[Member], cohorts: &Cohorts) {
-        let mut all = BTreeMap::<_, CohortProgress>::new();
-        for (driver, group) in groups {
-            let running = group.config.and_then(|config| state.cohort_of(config));
-            if let Some(id) = group.failed_in.or_else(|| running.map(|cohort| cohort.id)) {
-                all.entry(id).or_default().add_group(&driver.name);
-            }
-        }
-        let exchange = lock(&self.exchange);
-        let now = self.settings.clock.elapsed();
-        for cohort in state.running() {
-            let own = exchange
-                .own
-                .cohorts
-                .iter()
-                .filter(|report| report.cohort == cohort.id);
-            for report in own {
-                all.entry(cohort.id).or_default().add_nodes(report);
-            }
-            for (_, report) in exchange.reports(cohort.id, now) {
-                let progress = all.entry(cohort.id).or_default();
-                progress.add_nodes(&report);
-                progress.groups += report.groups;
-            }
-            if let Some((progress, judge)) =
-                all.get_mut(&cohort.id).zip(cohorts.judge_of(cohort.id))
-            {
-                progress.outlook = judge.outlook(&self.settings.clock);
-            }
-        }
-        drop(exchange);
-        *lock(&self.progress) = all;
+fn most_supported(votes: &Votes) -> Vec<(VoteSubject, BTreeSet<String>)> {
+    let mut sorted: Vec<_> = votes.clone().into_iter().collect();
+    sorted.sort_by_key(|(_, voters)| Reverse(voters.len()));
+    sorted.truncate(MAX_REPORTED_VOTES);
+    sorted
+}
+
+/// Adds the votes of the other replicas, and keeps the subjects that have a quorum.
+fn quorums(fleet: &Fleet, mut votes: Votes) -> Votes {
+    let quorum = fleet.settings.quorum;
+    for other in lock(&fleet.exchange).others.values() {
+        add_votes(&mut votes, &other.report.votes, quorum);
     }
+    votes.retain(|_, voters| voters.len() >= quorum);
+    votes
+}
+
+fn add_votes(sum: &mut Votes, votes: &[(VoteSubject, BTreeSet<String>)], quorum: usize) {
+    for (subject, voters) in votes {
+        let known = sum.entry(*subject).or_default();
+        for voter in voters {
+            if known.len() < quorum {
+                known.insert(voter.clone());
+            }
+        }
+    }
+}
+
+/// Adds up the groups and nodes of each cohort, for the status.
+fn note_progress(fleet: &Fleet, state: &FleetState, groups: &[Visited], cohorts: &Cohorts) {
+    let mut all = BTreeMap::<ConfigId, CohortProgress>::new();
+    for Visited { driver, summary } in groups {
+        if let Some(failed) = summary.failed_in {
+            all.entry(failed).or_default().add_group(&driver.name);
+        } else if let Some(config) = summary.config
+            && let Some(cohort) = state.cohort_of(config)
+        {
+            all.entry(cohort.id).or_default().add_group(&driver.name);
+        }
+    }
+    let exchange = lock(&fleet.exchange);
+    let clock = &fleet.settings.clock;
+    let now = clock.elapsed();
+    for cohort in state.running() {
+        if let Some(own) = exchange.own.on(cohort.id) {
+            all.entry(cohort.id).or_default().add_nodes(own);
+        }
+        for report in exchange.live_reports(cohort.id, now).values() {
+            let progress = all.entry(cohort.id).or_default();
+            progress.add_nodes(report);
+            // The groups of this replica are counted above, with their names.
+            progress.groups += report.groups;
+        }
+        if let Some(progress) = all.get_mut(&cohort.id)
+            && let Some(judge) = cohorts.judge_of(cohort.id)
+        {
+            progress.outlook = judge.outlook(clock);
+        }
+    }
+    drop(exchange);
+    *lock(&fleet.progress) = all;
 }

@@ -65,7 +65,7 @@ pub(crate) struct Decisions {
     pub(crate) denied: Vec<ConfigId>,
     pub(crate) quarantine: Quarantine,
     /// The quarantines that ended because the model of one replica changed, oldest first. Only these can be restored. An earlier
-    /// release drops the list when it writes, so its operator's release holds too.
+    /// release drops the list when it writes, so its operator's release counts too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) retired: Vec<Finding>,
     /// Oldest first. Their times increase, even if the clocks of the replicas differ.

@@ -1,4 +1,4 @@
-//! The part of the fleet that the groups of a replica hold. Its locks come after that of a group.
+//! The part of the fleet that the groups of a replica share. Its locks come after that of a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -11,8 +11,9 @@ use tokio::sync::{Notify, watch};
 use super::order::Order;
 use super::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 use super::resolver::{Labels, Past, Resolver};
-use super::state::{Cohort, FleetChange, FleetState};
-use super::withheld::Withheld;
+use super::state::{Cohort, FleetChange, FleetState, Requested};
+use super::sync::Known;
+use super::withheld::WithheldChanges;
 use crate::clock::Boot;
 use crate::configuration::ConfigId;
 use crate::driver::stores::Stores;
@@ -42,32 +43,47 @@ pub(crate) struct Fleet {
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     pub(crate) ledger: Ledger<Arc<FleetState>>,
+    /// The report of this replica, from its last pass.
     pub(crate) own: ReplicaReport,
-    /// The reports of the other replicas, each with the time of its last change, or `None` if it is from an earlier process.
-    pub(crate) others: BTreeMap<u64, (Arc<ReplicaReport>, Option<Duration>)>,
+    pub(crate) others: BTreeMap<u64, OtherReplica>,
+    /// Whether the ledger has had the content of the store.
     pub(crate) is_read: bool,
-    pub(crate) error: Option<(String, SystemTime)>,
+    pub(crate) outage: Option<Outage>,
 }
 
-/// The content of the store, as far as this replica has read or written it.
-#[derive(Debug, Default)]
-pub(super) struct Known {
-    pub(super) revision: u64,
-    pub(super) state: (u64, Arc<FleetState>),
-    /// The revision of each other report, and the time at which it was first listed.
-    pub(super) reports: BTreeMap<u64, (u64, Duration)>,
-    pub(super) own: ReplicaReport,
+#[derive(Debug)]
+pub(crate) struct OtherReplica {
+    pub(crate) report: ReplicaReport,
+    /// The last change of the report. `None` if it is from an earlier process.
+    pub(super) changed: Option<Duration>,
+}
+
+/// The last exchange with the store has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Outage {
+    pub(crate) reason: String,
+    pub(crate) since: SystemTime,
+}
+
+/// Whether a replica knows the stored state. Before that, no group knows whether its model is rolled back.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) enum FirstRead {
+    #[default]
+    Pending,
+    /// Lasts until the first success.
+    Failed(String),
+    /// A later outage does not change this.
+    Done,
 }
 
 /// All that a group needs to follow the fleet.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct View {
     pub(crate) state: Arc<FleetState>,
-    /// `None` until the first attempt to read the state has ended. An error lasts until the first success.
-    pub(crate) read: Option<Result<(), String>>,
+    pub(crate) read: FirstRead,
     /// For the rollback in `state`.
     pub(crate) resolver: Option<Arc<Resolver>>,
-    pub(crate) withheld: Arc<Withheld>,
+    pub(crate) withheld: Arc<WithheldChanges>,
     /// The cohorts that some replica judges.
     pub(crate) judged: BTreeSet<ConfigId>,
     /// The votes that have a quorum across groups.
@@ -96,19 +112,21 @@ impl Fleet {
     }
 
     pub(crate) fn is_read(&self) -> bool {
-        self.view.borrow().read == Some(Ok(()))
+        self.view.borrow().read == FirstRead::Done
     }
 
-    /// Waits for the first attempt to read the state. Before that, no group knows whether its model is rolled back.
+    /// Waits for the first attempt to read the state.
     pub(crate) async fn first_read(&self) -> Result<(), StoreError> {
-        let mut view = self.view.subscribe();
-        let view = view.wait_for(|view| view.read.is_some()).await;
-        let read = view.map_err(StoreError::new)?.read.clone();
-        read.unwrap_or(Ok(())).map_err(StoreError::new)
+        let mut views = self.view.subscribe();
+        let view = views.wait_for(|view| view.read != FirstRead::Pending).await;
+        match &view.map_err(StoreError::new)?.read {
+            FirstRead::Failed(reason) => Err(StoreError::new(reason.clone())),
+            FirstRead::Pending | FirstRead::Done => Ok(()),
+        }
     }
 
-    pub(crate) fn error(&self) -> Option<(String, SystemTime)> {
-        lock(&self.exchange).error.clone()
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        lock(&self.exchange).outage.clone()
     }
 
     pub(crate) fn label_arrived(&self, label: &str) {
@@ -132,42 +150,81 @@ impl Fleet {
 
     pub(crate) fn decide(&self, change: FleetChange, requester: Option<Arc<str>>) {
         let now = self.settings.clock.time();
-        lock(&self.exchange).ledger.push((change, requester), now);
+        lock(&self.exchange)
+            .ledger
+            .push(Requested { change, requester }, now);
         self.needs_sync.notify_one();
+    }
+
+    pub(crate) fn set_report(&self, report: ReplicaReport) {
+        let mut exchange = lock(&self.exchange);
+        if exchange.own != report {
+            exchange.own = report;
+            drop(exchange);
+            self.needs_sync.notify_one();
+        }
     }
 }
 
 impl Exchange {
-    /// The reports of the other live replicas on a cohort. An outage of the store is no reason to ignore them.
-    pub(crate) fn reports(&self, cohort: ConfigId, now: Duration) -> Vec<(u64, CohortReport)> {
-        let is_live = |changed: Duration| self.error.is_some() || now < changed + EXPIRY;
-        let live = self
-            .others
-            .iter()
-            .filter(|(_, (_, changed))| changed.is_some_and(is_live));
-        live.filter_map(|(replica, (report, _))| {
-            let report = report.cohorts.iter().find(|other| other.cohort == cohort)?;
-            Some((*replica, report.clone()))
-        })
-        .collect()
+    pub(crate) fn first_read(&self) -> FirstRead {
+        if self.is_read {
+            return FirstRead::Done;
+        }
+        match &self.outage {
+            Some(outage) => FirstRead::Failed(outage.reason.clone()),
+            None => FirstRead::Pending,
+        }
     }
 
-    /// The rollout of a cohort with the reports of the other replicas. Those of stopped replicas only matter for their seats.
-    pub(crate) fn reported(&self, cohort: &Cohort, now: Duration) -> Rollout {
-        let mut rollout = cohort.rollout.clone();
-        for (replica, (report, _)) in &self.others {
-            let on_step = |other: &&CohortReport| {
-                other.to == cohort.rollout.to && other.report.is_original_in(cohort.rollout.step)
+    /// The reports of the other live replicas on a cohort, by replica.
+    pub(crate) fn live_reports(
+        &self,
+        cohort: ConfigId,
+        now: Duration,
+    ) -> BTreeMap<u64, CohortReport> {
+        let mut reports = BTreeMap::new();
+        for (replica, other) in &self.others {
+            let Some(changed) = other.changed else {
+                continue;
             };
-            if let Some(other) = report.cohorts.iter().find(on_step) {
-                rollout.report(*replica, &other.report);
+            // During an outage of the store, no report can change, so its age proves nothing.
+            let is_live = self.outage.is_some() || now < changed + EXPIRY;
+            if is_live && let Some(report) = other.report.on(cohort) {
+                reports.insert(*replica, report.clone());
             }
         }
-        for (replica, other) in self.reports(cohort.id, now) {
-            if other.to == rollout.to {
-                rollout.report(replica, &other.report);
+        reports
+    }
+
+    /// Whether this step or an earlier one selects a node of another replica by its attributes.
+    pub(crate) fn has_labelled_nodes_in(&self, step: usize) -> bool {
+        for other in self.others.values() {
+            if other.report.first_step.is_some_and(|first| first <= step) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The rollout of a cohort as its judge needs it: with the reports of the other replicas, which are stored apart from it.
+    pub(crate) fn rollout_with_reports(&self, cohort: &Cohort, now: Duration) -> Rollout {
+        let mut rollout = cohort.rollout.clone();
+        // The replicas that began the step count even if they have stopped, because their seats show the lost canaries.
+        for (replica, other) in &self.others {
+            for reported in &other.report.cohorts {
+                if reported.to == rollout.to && reported.report.is_original_in(rollout.step) {
+                    rollout.report(*replica, &reported.report);
+                    break;
+                }
+            }
+        }
+        for (replica, reported) in self.live_reports(cohort.id, now) {
+            if reported.to == rollout.to {
+                rollout.report(replica, &reported.report);
             } else {
-                rollout.report(replica, &other.report.outdated());
+                // Configurations have joined since. The step must wait until the replica has reported on them.
+                rollout.report(replica, &reported.report.outdated());
             }
         }
         rollout

@@ -33,7 +33,10 @@ impl FromIterator<u64> for Ids {
 impl From<Ids> for String {
     fn from(ids: Ids) -> Self {
         let mut text = Self::with_capacity(16 * ids.len());
-        ids.iter().for_each(|id| _ = write!(text, "{id:016x}"));
+        for id in ids.iter() {
+            // Writing to a string cannot fail.
+            let _ = write!(text, "{id:016x}");
+        }
         text
     }
 }
@@ -42,9 +45,13 @@ impl TryFrom<String> for Ids {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, &'static str> {
-        let id = |at: usize| u64::from_str_radix(text.get(at..at + 16)?, 16).ok();
-        let ids: Option<_> = (0..text.len()).step_by(16).map(id).collect();
-        ids.ok_or("a list of ids is damaged")
+        const DAMAGED: &str = "a list of ids is damaged";
+        let mut ids = BTreeSet::new();
+        for start in (0..text.len()).step_by(16) {
+            let digits = text.get(start..start + 16).ok_or(DAMAGED)?;
+            ids.insert(u64::from_str_radix(digits, 16).or(Err(DAMAGED))?);
+        }
+        Ok(Self(Arc::new(ids)))
     }
 }
 

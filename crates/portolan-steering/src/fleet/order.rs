@@ -18,30 +18,38 @@ pub enum Revision {
 /// A time is written as in RFC 3339, in UTC and without fractions.
 impl fmt::Display for Revision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seconds = match self {
-            Self::Label(label) => return write!(f, "label {label:?}"),
-            Self::Time(time) => time
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default()
-                .as_secs(),
-        };
-        // Days since March 1 of the year 0, so that a leap day is the last one of its year.
-        let (days, time) = (seconds / 86_400 + 719_468, seconds % 86_400);
-        let (era, day) = (days / 146_097, days % 146_097);
-        let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
-        let month = (5 * day + 2) / 153;
-        let (year, day) = (
-            400 * era + year + month / 10,
-            day - (153 * month + 2) / 5 + 1,
-        );
-        let (month, hour, minute, second) =
-            ((month + 2) % 12 + 1, time / 3600, time / 60 % 60, time % 60);
-        write!(
-            f,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"
-        )
+        match self {
+            Self::Label(label) => write!(f, "label {label:?}"),
+            Self::Time(time) => write_utc(*time, f),
+        }
     }
+}
+
+fn write_utc(time: SystemTime, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let seconds = time
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs();
+    // Years start on March 1 here, so that a leap day is the last one of its year. The calendar repeats after an era of 400 years.
+    let days_since_year_0 = seconds / 86_400 + 719_468;
+    let era = days_since_year_0 / 146_097;
+    let day_of_era = days_since_year_0 % 146_097;
+    let year_of_era =
+        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    // From March on, each five months have 153 days.
+    let months_since_march = (5 * day_of_year + 2) / 153;
+
+    let year = 400 * era + year_of_era + months_since_march / 10;
+    let month = (months_since_march + 2) % 12 + 1;
+    let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
+    let hour = seconds / 3600 % 24;
+    let minute = seconds / 60 % 60;
+    let second = seconds % 60;
+    write!(
+        f,
+        "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"
+    )
 }
 
 /// A rollback of all groups.
@@ -57,8 +65,10 @@ pub(crate) struct Order {
 
 impl Order {
     pub(crate) fn revision(&self) -> Revision {
-        let label = self.label.clone();
-        label.map_or(Revision::Time(self.time), Revision::Label)
+        match &self.label {
+            Some(label) => Revision::Label(label.clone()),
+            None => Revision::Time(self.time),
+        }
     }
 
     pub(crate) fn since(&self) -> SystemTime {

@@ -8,6 +8,7 @@ use crate::configuration::{ConfigId, digest};
 use crate::quarantine::Finding;
 use crate::rollout::{Outlook, Report};
 
+/// The groups that the status of a cohort names.
 const MAX_NAMES: usize = 20;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -17,6 +18,12 @@ pub(crate) struct ReplicaReport {
     /// The first step that selects a node of this replica by its attributes, even if no change affects the node.
     pub(crate) first_step: Option<usize>,
     pub(crate) votes: Vec<(VoteSubject, BTreeSet<String>)>,
+}
+
+impl ReplicaReport {
+    pub(crate) fn on(&self, cohort: ConfigId) -> Option<&CohortReport> {
+        self.cohorts.iter().find(|report| report.cohort == cohort)
+    }
 }
 
 /// The groups of a replica that wait for a cohort.

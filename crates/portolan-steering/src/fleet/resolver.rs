@@ -1,4 +1,13 @@
 //! Finds the configuration that each group had at a label or a time.
+//!
+//! The models `v1`, `v2` and `v3` arrived at 10:00, 11:00 and 12:00, and an order names `v2`.
+//!
+//! | group | timeline | target | reason |
+//! |---|---|---|---|
+//! | `a` | `v1`, `v2`, `v3` | that of `v2` | it has the label |
+//! | `b` | `v1`, `v3` | that of `v1` | `v2` did not change the group |
+//! | `c` | started at 11:30 | its first configuration | no group changed between `v2` and 12:00 |
+//! | `d` | started at 12:30 | its model, if another group had the same at `v2`; or else none | its model may have the bad change |
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, SystemTime};
@@ -17,7 +26,8 @@ const TRANSLATION: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Labels {
     times: HashMap<String, SystemTime>,
-    order: VecDeque<String>,
+    /// The keys of `times`, oldest first.
+    arrivals: VecDeque<String>,
     /// The time of the boot, by the setting of the wall clock that `times` have.
     boot: Option<SystemTime>,
 }
@@ -38,11 +48,10 @@ impl Labels {
     pub(super) fn add(&mut self, label: &str, now: SystemTime) {
         if !self.times.contains_key(label) {
             self.times.insert(label.to_owned(), now);
-            self.order.push_back(label.to_owned());
+            self.arrivals.push_back(label.to_owned());
         }
-        for oldest in self
-            .order
-            .drain(..self.order.len().saturating_sub(MAX_LABELS))
+        if self.arrivals.len() > MAX_LABELS
+            && let Some(oldest) = self.arrivals.pop_front()
         {
             self.times.remove(&oldest);
         }
@@ -61,6 +70,7 @@ pub(crate) struct Past {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Resolver {
     pub(crate) order: Order,
+    /// The first arrival of each label.
     labels: HashMap<String, SystemTime>,
     /// No group changed between the revision and this time, so a group that started meanwhile has the revision too.
     unchanged_until: Option<SystemTime>,
@@ -72,10 +82,13 @@ impl Resolver {
     /// `started` is the start of this process.
     pub(super) fn new(order: Order, labels: &Labels, started: SystemTime, pasts: &[Past]) -> Self {
         let mut labels = labels.times.clone();
-        for period in pasts.iter().flat_map(|past| &past.timeline) {
-            if let Some(label) = &period.label {
-                let first = labels.entry(label.clone()).or_insert(period.born);
-                *first = period.born.min(*first);
+        // The timelines also have the labels from before a restart.
+        for past in pasts {
+            for period in &past.timeline {
+                if let Some(label) = &period.label {
+                    let first = labels.entry(label.clone()).or_insert(period.born);
+                    *first = period.born.min(*first);
+                }
             }
         }
         let mut resolver = Self {
@@ -84,21 +97,17 @@ impl Resolver {
             unchanged_until: None,
             targets: BTreeSet::new(),
         };
-        let changes = pasts.iter().filter_map(|past| {
-            let born = resolver.period(&past.timeline)?.born;
-            let next = past.changes.iter().filter(|at| **at > born).min()?;
-            // After a restart, a group only gets the model when one of its nodes connects.
-            Some(if born < started {
-                started.min(*next)
-            } else {
-                *next
-            })
-        });
-        resolver.unchanged_until = changes.min().and_then(|at| at.checked_sub(TRANSLATION));
-        resolver.targets = pasts
+        let changes = pasts
             .iter()
-            .filter_map(|past| resolver.recorded(&past.timeline))
-            .collect();
+            .filter_map(|past| resolver.next_change(past, started));
+        if let Some(first_change) = changes.min() {
+            resolver.unchanged_until = first_change.checked_sub(TRANSLATION);
+        }
+        for past in pasts {
+            if let Some(config) = resolver.config_at_revision(&past.timeline) {
+                resolver.targets.insert(config);
+            }
+        }
         resolver
     }
 
@@ -117,33 +126,60 @@ impl Resolver {
         model: ConfigId,
         label: Option<&str>,
     ) -> Option<ConfigId> {
+        if let Some(config) = self.config_at_revision(timeline) {
+            return Some(config);
+        }
+        // The group is younger than the revision. It may only have its model if that is known to be of the revision.
         let has_label =
             timeline.is_empty() && label.is_some() && label == self.order.label.as_deref();
-        let is_approved = has_label || self.targets.contains(&model);
-        self.recorded(timeline)
-            .or_else(|| is_approved.then_some(model))
+        if has_label || self.targets.contains(&model) {
+            return Some(model);
+        }
+        None
     }
 
-    fn recorded(&self, timeline: &[Period]) -> Option<ConfigId> {
-        let first = timeline
-            .first()
-            .filter(|first| first.is_first && Some(first.born) < self.unchanged_until);
-        Some(self.period(timeline).or(first)?.config)
+    /// The earliest time at which the model of a group may have changed after the revision.
+    fn next_change(&self, past: &Past, started: SystemTime) -> Option<SystemTime> {
+        let born = self.period_at_revision(&past.timeline)?.born;
+        let next = *past.changes.iter().filter(|change| **change > born).min()?;
+        if born < started {
+            // After a restart, a group only gets the model when one of its nodes connects. The change can be older than that.
+            return Some(next.min(started));
+        }
+        Some(next)
     }
 
-    fn period<'a>(&self, timeline: &'a [Period]) -> Option<&'a Period> {
-        let arrival = |label: &Option<String>| self.labels.get(label.as_ref()?).copied();
-        let Some(limit) = arrival(&self.order.label) else {
+    fn config_at_revision(&self, timeline: &[Period]) -> Option<ConfigId> {
+        if let Some(period) = self.period_at_revision(timeline) {
+            return Some(period.config);
+        }
+        let first = timeline.first()?;
+        let started_before_next_change = first.is_first && first.born < self.unchanged_until?;
+        started_before_next_change.then_some(first.config)
+    }
+
+    fn period_at_revision<'a>(&self, timeline: &'a [Period]) -> Option<&'a Period> {
+        let Some(limit) = self.arrival(self.order.label.as_deref()) else {
+            // The order names a time, or a label that this replica never had.
             return timeline
                 .iter()
                 .rfind(|period| period.since <= self.order.time);
         };
         // The label orders the models, because a model reaches its groups at different times.
-        let rank = |period: &&Period| arrival(&period.label).unwrap_or(period.born);
-        timeline
-            .iter()
-            .filter(|period| rank(period) <= limit)
-            .max_by_key(rank)
+        let mut newest = None;
+        let mut newest_arrival = None;
+        for period in timeline {
+            let arrival = self.arrival(period.label.as_deref()).unwrap_or(period.born);
+            if arrival <= limit && Some(arrival) >= newest_arrival {
+                newest = Some(period);
+                newest_arrival = Some(arrival);
+            }
+        }
+        newest
+    }
+
+    fn arrival(&self, label: Option<&str>) -> Option<SystemTime> {
+        self.labels.get(label?).copied()
     }
 }
 

@@ -3,15 +3,19 @@
 //!
 //! A cohort starts without a verdict. It then passes, or it fails and can be released. Its configurations join a new cohort after that.
 //!
+//! Say the cohort `c` has the target `t1`, and replica A proposes `Pass` for `t1`. The store first takes a `Join` of replica B, which
+//! adds configurations to `c` and sets its target to `t2`. The `Pass` then finds no cohort with `t1`, and has no effect.
+//!
 //! Each change keeps these invariants:
 //!
-//! - **The first verdict in the store holds.** Only `Retry` changes it, from failed to released.
+//! - **The first verdict in the store counts.** Only `Retry` changes it, from failed to released.
 //! - **A configuration is in at most one running or failed cohort**, and that is the newest cohort with it. All replicas therefore
 //!   find the same verdict for a group.
 //! - **No configuration passes a step that began before it joined.** Joining changes the target that `Pass` and `Complete` name.
 //! - **The ids of orders, `released` and `quarantine_releases` only increase**, so a late replica cannot repeat a command that has ended.
 //! - **The state fits into one value of the store.** Only cohorts with a verdict are forgotten for that.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
@@ -96,22 +100,55 @@ pub(crate) enum FleetChange {
         open: Vec<ConfigId>,
         closed: Vec<ConfigId>,
     },
-    Count(ConfigId, Ids),
+    /// Adds entries to [`Cohort::nodes`].
+    ListNodes {
+        cohort: ConfigId,
+        nodes: Ids,
+    },
     /// These three name the target of the cohort's rollout, so they have no effect after further configurations joined.
-    Draft(ConfigId, usize, String),
-    Pass(ConfigId, usize),
-    Complete(ConfigId),
+    Draft {
+        target: ConfigId,
+        /// The number of drafted nodes that the judge knew.
+        place: usize,
+        node: String,
+    },
+    Pass {
+        target: ConfigId,
+        step: usize,
+    },
+    Complete {
+        target: ConfigId,
+    },
     /// An operator completes a cohort.
     Skip(ConfigId),
     /// With the fields of [`CohortVerdict::Failed`].
-    Fail(ConfigId, String, Vec<ConfigId>, Option<Vec<String>>),
+    Fail {
+        cohort: ConfigId,
+        reason: String,
+        tested: Vec<ConfigId>,
+        nacked_in: Option<Vec<String>>,
+    },
+    /// Releases a failed cohort.
     Retry(ConfigId),
     /// No group waits for the cohort any longer.
     Drop(ConfigId),
     Rollback(Order),
+    /// Ends the orders up to this id.
     Release(u64),
+    /// With the next value of [`FleetState::quarantine_releases`].
     ReleaseQuarantines(u64),
 }
+
+/// A change in the ledger.
+#[derive(Clone, Debug)]
+pub(crate) struct Requested {
+    pub(super) change: FleetChange,
+    /// The operator, if it is a command.
+    pub(super) requester: Option<Arc<str>>,
+}
+
+/// The kind and the text of the event that a change causes, if it causes one.
+type Effect = Option<(EventKind, String)>;
 
 impl FleetState {
     /// The newest cohort with this configuration.
@@ -124,26 +161,28 @@ impl FleetState {
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = &Cohort> {
-        self.cohorts
-            .iter()
-            .filter(|cohort| cohort.verdict.is_none())
+        self.cohorts.iter().filter(|cohort| cohort.is_running())
+    }
+
+    pub(crate) fn is_running(&self, id: ConfigId) -> bool {
+        self.running().any(|cohort| cohort.id == id)
     }
 
     pub(crate) fn failed(&self) -> impl Iterator<Item = &Cohort> {
-        self.cohorts
-            .iter()
-            .filter(|cohort| cohort.failure().is_some())
+        self.cohorts.iter().filter(|cohort| cohort.has_failed())
     }
 
     pub(crate) fn last_order(&self) -> u64 {
-        self.rollback
-            .as_ref()
-            .map_or(self.released, |order| order.id)
+        match &self.rollback {
+            Some(order) => order.id,
+            None => self.released,
+        }
     }
 
     /// The number of nodes that the cohorts can still list.
     pub(crate) fn room_for_nodes(&self) -> usize {
-        MAX_NODES.saturating_sub(self.cohorts.iter().map(|cohort| cohort.nodes.len()).sum())
+        let listed = self.cohorts.iter().map(|cohort| cohort.nodes.len()).sum();
+        MAX_NODES.saturating_sub(listed)
     }
 
     pub(crate) fn changes_by(&self, change: &FleetChange) -> bool {
@@ -157,173 +196,229 @@ impl FleetState {
         &mut self,
         change: &FleetChange,
         requester: Option<&str>,
-        at: SystemTime,
+        mut at: SystemTime,
     ) -> Option<Event> {
-        let earliest = self
-            .changed
-            .and_then(|at| at.checked_add(Duration::from_nanos(1)));
-        let at = earliest.map_or(at, |earliest| earliest.max(at));
+        // The clock of this replica can be behind that of the last writer.
+        if let Some(changed) = self.changed
+            && let Some(earliest) = changed.checked_add(Duration::from_nanos(1))
+        {
+            at = at.max(earliest);
+        }
         let before = self.clone();
-        let event = match change {
-            FleetChange::Join {
-                id,
-                configs,
-                open,
-                closed,
-            } => self.join(*id, configs, [open, closed], at),
-            FleetChange::Rollback(order) if order.id > self.last_order() => {
-                self.rollback = Some(order.clone());
-                let text = format!("all groups were rolled back to {}", order.revision());
-                Some((EventKind::RolledBack, text))
-            }
-            FleetChange::Release(id) => {
-                self.released = self.released.max(*id);
-                let ended = self.rollback.take_if(|order| order.id <= *id);
-                let text = "the rollback of all groups ended".to_owned();
-                ended.map(|_| (EventKind::RollbackEnded, text))
-            }
-            FleetChange::ReleaseQuarantines(number) if *number > self.quarantine_releases => {
-                self.quarantine_releases = *number;
-                let text = "released the quarantines that span groups".to_owned();
-                Some((EventKind::QuarantineEnded, text))
-            }
-            // The state has this command or a later one already.
-            FleetChange::Rollback(_) | FleetChange::ReleaseQuarantines(_) => None,
-            _ => self.change_cohort(change),
-        };
+        let effect = self.change(change, at);
         self.trim(0);
-        let event = event.map(|(kind, text)| Event { at, kind, text }.requested(requester));
-        self.events.extend(event.iter().map(StoredEvent::of));
-        self.events
-            .drain(..self.events.len().saturating_sub(MAX_EVENTS));
+        let mut event = None;
+        if let Some((kind, text)) = effect {
+            let caused = Event { at, kind, text }.requested(requester);
+            self.events.push(StoredEvent::of(&caused));
+            event = Some(caused);
+        }
+        let surplus = self.events.len().saturating_sub(MAX_EVENTS);
+        self.events.drain(..surplus);
         if *self != before {
             self.changed = Some(at);
         }
         event
     }
 
+    /// A change has no effect if another replica was faster, and its cohort has ended or has another target.
+    fn change(&mut self, change: &FleetChange, at: SystemTime) -> Effect {
+        match change {
+            FleetChange::Join {
+                id,
+                configs,
+                open,
+                closed,
+            } => {
+                let place = self.cohort_to_join(open, closed);
+                self.join(*id, configs, place, at)
+            }
+            FleetChange::ListNodes { cohort, nodes } => {
+                let room = self.room_for_nodes();
+                self.running_with_id(*cohort)?.list_nodes(nodes, room);
+                None
+            }
+            FleetChange::Draft {
+                target,
+                place,
+                node,
+            } => {
+                let drafted = &mut self.running_with_target(*target)?.rollout.drafted;
+                // Two replicas that draft for the same place add only one canary.
+                if *place == drafted.len() {
+                    drafted.push(node.clone());
+                }
+                None
+            }
+            FleetChange::Pass { target, step } => self.running_with_target(*target)?.pass(*step),
+            FleetChange::Complete { target } => self.running_with_target(*target)?.complete(),
+            FleetChange::Skip(id) => {
+                let cohort = self.running_with_id(*id)?;
+                cohort.is_skipped = true;
+                cohort.complete()
+            }
+            FleetChange::Fail {
+                cohort,
+                reason,
+                tested,
+                nacked_in,
+            } => self
+                .running_with_id(*cohort)?
+                .fail(reason, tested, nacked_in.as_deref()),
+            FleetChange::Retry(id) => {
+                let mut cohorts = self.cohorts.iter_mut();
+                cohorts
+                    .find(|cohort| cohort.id == *id && cohort.has_failed())?
+                    .release()
+            }
+            FleetChange::Drop(id) => {
+                let index = self
+                    .cohorts
+                    .iter()
+                    .position(|cohort| cohort.is_running() && cohort.id == *id)?;
+                self.cohorts.remove(index);
+                None
+            }
+            FleetChange::Rollback(order) => self.roll_back(order),
+            FleetChange::Release(id) => self.release(*id),
+            FleetChange::ReleaseQuarantines(number) => self.release_quarantines(*number),
+        }
+    }
+
+    fn running_with_id(&mut self, id: ConfigId) -> Option<&mut Cohort> {
+        self.cohorts
+            .iter_mut()
+            .find(|cohort| cohort.is_running() && cohort.id == id)
+    }
+
+    fn running_with_target(&mut self, target: ConfigId) -> Option<&mut Cohort> {
+        self.cohorts
+            .iter_mut()
+            .find(|cohort| cohort.is_running() && cohort.rollout.to == target)
+    }
+
+    fn roll_back(&mut self, order: &Order) -> Effect {
+        if order.id <= self.last_order() {
+            // The state has had this order or a later one.
+            return None;
+        }
+        self.rollback = Some(order.clone());
+        let text = format!("all groups were rolled back to {}", order.revision());
+        Some((EventKind::RolledBack, text))
+    }
+
+    fn release(&mut self, id: u64) -> Effect {
+        self.released = self.released.max(id);
+        // A later order stays, because the operator has not seen it.
+        self.rollback.take_if(|order| order.id <= id)?;
+        let text = "the rollback of all groups ended".to_owned();
+        Some((EventKind::RollbackEnded, text))
+    }
+
+    fn release_quarantines(&mut self, number: u64) -> Effect {
+        if number <= self.quarantine_releases {
+            return None;
+        }
+        self.quarantine_releases = number;
+        let text = "released the quarantines that span groups".to_owned();
+        Some((EventKind::QuarantineEnded, text))
+    }
+
+    fn has_room_for_cohort(&self) -> bool {
+        self.running().count() < MAX_RUNNING
+    }
+
+    /// The index of the newest cohort that takes the configurations of a [`FleetChange::Join`].
+    fn cohort_to_join(&self, open: &[ConfigId], closed: &[ConfigId]) -> Option<usize> {
+        let can_start_cohort = self.has_room_for_cohort();
+        for (index, cohort) in self.cohorts.iter().enumerate().rev() {
+            let takes_them = if cohort.is_running() {
+                !closed.contains(&cohort.id) || !can_start_cohort
+            } else {
+                open.contains(&cohort.id)
+            };
+            if takes_them && cohort.can_grow() {
+                return Some(index);
+            }
+        }
+        None
+    }
+
+    /// Adds configurations to the cohort at `place`, or else to a new one.
     fn join(
         &mut self,
         id: ConfigId,
         configs: &Ids,
-        [open, closed]: [&[ConfigId]; 2],
+        place: Option<usize>,
         at: SystemTime,
-    ) -> Option<(EventKind, String)> {
-        let is_new = |config: &u64| {
-            let cohort = self.cohort_of(ConfigId(*config));
-            cohort.is_none_or(|cohort| cohort.verdict == Some(CohortVerdict::Passed))
-        };
-        let mut new: Vec<_> = configs.iter().copied().filter(is_new).collect();
-        let is_full = self.running().count() >= MAX_RUNNING;
-        let open = self.cohorts.iter().rposition(|cohort| {
-            cohort.can_grow()
-                && match cohort.verdict {
-                    None => is_full || !closed.contains(&cohort.id),
-                    Some(_) => open.contains(&cohort.id),
-                }
-        });
-        // `trim` can forget all other cohorts with a verdict.
-        let failed = open.map(|at| &self.cohorts[at]);
-        let kept = self
-            .running()
-            .chain(failed.filter(|cohort| cohort.verdict.is_some()));
-        new.truncate(MAX_CONFIGS.saturating_sub(kept.map(Cohort::size).sum()));
-        if new.is_empty() || (is_full && open.is_none()) {
+    ) -> Effect {
+        if place.is_none() && !self.has_room_for_cohort() {
             return None;
         }
-        // An open cohort can be older than the one in which a configuration passed.
-        let mut cohort = match open {
-            Some(open) => self.cohorts.remove(open),
+        let mut new = Vec::new();
+        for config in configs.iter() {
+            // A configuration that has passed needs a new verdict for the groups that get it later.
+            if self
+                .cohort_of(ConfigId(*config))
+                .is_none_or(Cohort::has_passed)
+            {
+                new.push(*config);
+            }
+        }
+        // `trim` can forget each cohort with a verdict, except for the one that grows.
+        let mut kept: usize = self.running().map(Cohort::size).sum();
+        if let Some(place) = place
+            && !self.cohorts[place].is_running()
+        {
+            kept += self.cohorts[place].size();
+        }
+        new.truncate(MAX_CONFIGS.saturating_sub(kept));
+        if new.is_empty() {
+            return None;
+        }
+        // The cohort moves to the end, because it can be older than the one in which a configuration passed.
+        let mut cohort = match place {
+            Some(place) => self.cohorts.remove(place),
             None => Cohort::new(id, at),
         };
         cohort.configs.extend(new);
         cohort.rollout.to = id;
-        self.trim(cohort.configs.len());
+        self.trim(cohort.size());
         self.cohorts.push(cohort);
-        if open.is_some() {
+        if place.is_some() {
             return None;
         }
         let text = format!("shared rollout {id} started");
         Some((EventKind::RolloutStarted, text))
     }
 
-    fn change_cohort(&mut self, change: &FleetChange) -> Option<(EventKind, String)> {
-        use FleetChange::{Complete, Count, Draft, Drop, Fail, Pass, Retry, Skip};
-        let room = self.room_for_nodes();
-        let at = self.cohorts.iter().position(|cohort| match change {
-            Draft(to, ..) | Pass(to, _) | Complete(to) => {
-                cohort.rollout.to == *to && cohort.verdict.is_none()
-            }
-            Count(id, _) | Skip(id) | Fail(id, ..) | Drop(id) => {
-                cohort.id == *id && cohort.verdict.is_none()
-            }
-            Retry(id) => cohort.id == *id && cohort.failure().is_some(),
-            _ => false,
-        })?;
-        let cohort = &mut self.cohorts[at];
-        let id = cohort.id;
-        let step = cohort.rollout.step + 1;
-        match change {
-            Count(_, nodes) if step == 1 => {
-                let new: Vec<_> = nodes
-                    .difference(&cohort.nodes)
-                    .take(room)
-                    .copied()
-                    .collect();
-                cohort.nodes.extend(new);
-            }
-            Draft(_, place, node) if *place == cohort.rollout.drafted.len() => {
-                cohort.rollout.drafted.push(node.clone());
-            }
-            Pass(_, passed) if passed + 1 == step => {
-                cohort.rollout.pass();
-                cohort.nodes = Ids::default();
-                let text = format!("shared rollout {id} passed step {step}");
-                return Some((EventKind::StepPassed, text));
-            }
-            Complete(_) | Skip(_) => {
-                cohort.end(CohortVerdict::Passed);
-                cohort.is_skipped = matches!(change, Skip(_));
-                let text = format!("shared rollout {id} completed");
-                return Some((EventKind::RolloutCompleted, text));
-            }
-            Fail(_, reason, tested, nacked_in) => {
-                let text = format!("shared rollout {id} failed in step {step}: {reason}");
-                cohort.end(CohortVerdict::Failed {
-                    reason: reason.clone(),
-                    tested: tested.clone(),
-                    nacked_in: nacked_in.clone(),
-                });
-                return Some((EventKind::RolloutFailed, text));
-            }
-            Retry(_) => {
-                cohort.end(CohortVerdict::Released);
-                cohort.configs = Ids::default();
-                let text = format!("the groups of shared rollout {id} were released");
-                return Some((EventKind::RollbackEnded, text));
-            }
-            Drop(_) => drop(self.cohorts.remove(at)),
-            // Another replica was faster.
-            _ => {}
+    /// Forgets old verdicts until `room` more configurations fit. The groups have their verdicts too.
+    fn trim(&mut self, room: usize) {
+        while self.is_too_large(room) {
+            // Failures go last, because they still protect the groups that start later.
+            let harmless = self
+                .cohorts
+                .iter()
+                .position(|cohort| !cohort.is_running() && !cohort.has_failed());
+            let failed = self.cohorts.iter().position(Cohort::has_failed);
+            let Some(oldest) = harmless.or(failed) else {
+                return;
+            };
+            self.cohorts.remove(oldest);
         }
-        None
     }
 
-    /// Forgets old verdicts, failures last, until `room` more configurations fit. The groups have their verdicts too.
-    fn trim(&mut self, room: usize) {
-        loop {
-            let is_passed = |cohort: &&Cohort| cohort.verdict == Some(CohortVerdict::Passed);
-            let passed = self.cohorts.iter().rev().filter(is_passed).skip(1);
-            let is_too_large = passed.map(Cohort::size).sum::<usize>() > MAX_PASSED
-                || self.cohorts.iter().map(Cohort::size).sum::<usize>() + room > MAX_CONFIGS
-                || self.cohorts.len() - self.running().count() > MAX_ENDED;
-            let ended = self.cohorts.iter().enumerate();
-            let ended = ended.filter(|(_, cohort)| cohort.verdict.is_some());
-            match ended.min_by_key(|(_, cohort)| cohort.failure().is_some()) {
-                Some((at, _)) if is_too_large => drop(self.cohorts.remove(at)),
-                _ => return,
-            }
-        }
+    fn is_too_large(&self, room: usize) -> bool {
+        let configs: usize = self.cohorts.iter().map(Cohort::size).sum();
+        let ended = self.cohorts.len() - self.running().count();
+        // The groups of the newest cohort that passed may not have taken its verdict yet.
+        let passed = self
+            .cohorts
+            .iter()
+            .rev()
+            .filter(|cohort| cohort.has_passed());
+        let passed_earlier: usize = passed.skip(1).map(Cohort::size).sum();
+        configs + room > MAX_CONFIGS || ended > MAX_ENDED || passed_earlier > MAX_PASSED
     }
 }
 
@@ -349,6 +444,18 @@ impl Cohort {
         self.configs.len()
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.verdict.is_none()
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure().is_some()
+    }
+
+    fn has_passed(&self) -> bool {
+        self.verdict == Some(CohortVerdict::Passed)
+    }
+
     /// Whether the cohort is in its first step, or failed in it. A configuration that joined later would skip the canaries.
     pub(crate) fn can_grow(&self) -> bool {
         self.rollout.step == 0 && matches!(self.verdict, None | Some(CohortVerdict::Failed { .. }))
@@ -372,14 +479,18 @@ impl Cohort {
 
     /// The event that groups without a canary wait for, after the NACKs of others.
     pub(crate) fn waits_for(&self) -> Option<String> {
-        let names = self.nacked_in().filter(|names| !names.is_empty())?.iter();
-        let names = Vec::from_iter(names.map(|name| format!("{name:?}"))).join(", ");
-        Some(format!("a correction in the groups {names}"))
+        let groups = self.nacked_in()?;
+        if groups.is_empty() {
+            return None;
+        }
+        let quoted: Vec<_> = groups.iter().map(|group| format!("{group:?}")).collect();
+        Some(format!("a correction in the groups {}", quoted.join(", ")))
     }
 
-    /// An entry for [`FleetChange::Count`]. `group` is the fingerprint of the group's key.
+    /// An entry for [`FleetChange::ListNodes`]. `group` is the fingerprint of the group's key. It fills the high bits, so the
+    /// entries of a group are neighbours.
     pub(crate) fn node(group: u64, voter: &str) -> u64 {
-        group & !VOTER | digest([voter]) & VOTER
+        (group & !VOTER) | (digest([voter]) & VOTER)
     }
 
     pub(crate) fn lists(&self, node: u64) -> bool {
@@ -388,7 +499,53 @@ impl Cohort {
 
     /// The number of voters that all replicas have listed for a group.
     pub(crate) fn voters(&self, group: u64) -> usize {
-        self.nodes.range(group & !VOTER..=group | VOTER).count()
+        let first = group & !VOTER;
+        let last = group | VOTER;
+        self.nodes.range(first..=last).count()
+    }
+
+    /// Only the first step lists nodes.
+    fn list_nodes(&mut self, nodes: &Ids, room: usize) {
+        if self.rollout.step == 0 {
+            let new: Vec<_> = nodes.difference(&self.nodes).take(room).copied().collect();
+            self.nodes.extend(new);
+        }
+    }
+
+    fn pass(&mut self, step: usize) -> Effect {
+        if step != self.rollout.step {
+            // Another replica has passed this step.
+            return None;
+        }
+        self.rollout.pass();
+        self.nodes = Ids::default();
+        let text = format!("shared rollout {} passed step {}", self.id, step + 1);
+        Some((EventKind::StepPassed, text))
+    }
+
+    fn complete(&mut self) -> Effect {
+        self.end(CohortVerdict::Passed);
+        let text = format!("shared rollout {} completed", self.id);
+        Some((EventKind::RolloutCompleted, text))
+    }
+
+    fn fail(&mut self, reason: &str, tested: &[ConfigId], nacked_in: Option<&[String]>) -> Effect {
+        self.end(CohortVerdict::Failed {
+            reason: reason.to_owned(),
+            tested: tested.to_vec(),
+            nacked_in: nacked_in.map(<[String]>::to_vec),
+        });
+        let step = self.rollout.step + 1;
+        let text = format!("shared rollout {} failed in step {step}: {reason}", self.id);
+        Some((EventKind::RolloutFailed, text))
+    }
+
+    fn release(&mut self) -> Effect {
+        self.end(CohortVerdict::Released);
+        // The configurations can now join another cohort.
+        self.configs = Ids::default();
+        let text = format!("the groups of shared rollout {} were released", self.id);
+        Some((EventKind::RollbackEnded, text))
     }
 
     fn end(&mut self, verdict: CohortVerdict) {
@@ -415,7 +572,10 @@ mod tests {
     fn the_record_fits_into_a_value_and_further_configurations_join_after_a_verdict() {
         let mut state = FleetState::default();
         join(&mut state, 1, 0..50_000);
-        let nodes = FleetChange::Count(ConfigId(1), (0..50_000).collect());
+        let nodes = FleetChange::ListNodes {
+            cohort: ConfigId(1),
+            nodes: (0..50_000).collect(),
+        };
         state.apply(&nodes, None, UNIX_EPOCH);
         let bytes = serde_json::to_vec(&state).unwrap();
         assert!(bytes.len() < 700_000);
@@ -441,11 +601,49 @@ mod tests {
             state.apply(&change, None, UNIX_EPOCH);
         }
         for (to, step) in [(1, 0), (2, 1)] {
-            state.apply(&FleetChange::Pass(ConfigId(to), 0), None, UNIX_EPOCH);
+            let pass = FleetChange::Pass {
+                target: ConfigId(to),
+                step: 0,
+            };
+            state.apply(&pass, None, UNIX_EPOCH);
             assert_eq!(
                 (state.cohorts.len(), state.cohorts[0].rollout.step),
                 (1, step)
             );
         }
+    }
+
+    #[test]
+    fn two_drafts_for_the_same_place_add_one_canary() {
+        let mut state = FleetState::default();
+        join(&mut state, 1, 0..1);
+        for node in ["a", "b"] {
+            let draft = FleetChange::Draft {
+                target: ConfigId(1),
+                place: 0,
+                node: node.to_owned(),
+            };
+            state.apply(&draft, None, UNIX_EPOCH);
+        }
+        assert_eq!(state.cohorts[0].rollout.drafted, ["a"]);
+    }
+
+    #[test]
+    fn a_failed_cohort_outlasts_newer_ones_that_passed() {
+        let mut state = FleetState::default();
+        join(&mut state, 0, 0..1);
+        let fail = FleetChange::Fail {
+            cohort: ConfigId(0),
+            reason: "slow".to_owned(),
+            tested: Vec::new(),
+            nacked_in: None,
+        };
+        state.apply(&fail, None, UNIX_EPOCH);
+        for id in 1..100 {
+            join(&mut state, id, id..id + 1);
+            state.apply(&FleetChange::Skip(ConfigId(id)), None, UNIX_EPOCH);
+        }
+        assert_eq!(state.cohorts.len(), MAX_ENDED);
+        assert!(state.cohort(ConfigId(0)).unwrap().has_failed());
     }
 }

@@ -1,3 +1,5 @@
+//! The status of the fleet, for operators.
+
 use std::time::SystemTime;
 
 use portolan_core::internal::lock;
@@ -90,16 +92,22 @@ pub struct GroupRollback {
 impl Fleet {
     pub(crate) fn status(&self) -> FleetStatus {
         let state = &self.view().state;
-        let shown = state
-            .cohorts
-            .iter()
-            .filter(|cohort| cohort.verdict.is_none() || cohort.failure().is_some());
-        FleetStatus {
-            rollback: state.rollback.as_ref().map(|order| FleetRollbackStatus {
+        let mut rollback = None;
+        if let Some(order) = &state.rollback {
+            rollback = Some(FleetRollbackStatus {
                 to: order.revision(),
                 since: order.since(),
-            }),
-            rollouts: shown.filter_map(|cohort| self.rollout(cohort)).collect(),
+            });
+        }
+        let mut rollouts = Vec::new();
+        for cohort in &state.cohorts {
+            if cohort.is_running() || cohort.has_failed() {
+                rollouts.extend(self.rollout(cohort));
+            }
+        }
+        FleetStatus {
+            rollback,
+            rollouts,
             events: state.events.iter().rev().map(StoredEvent::event).collect(),
         }
     }

@@ -1,6 +1,10 @@
 //! Exchanges the state of the fleet and the reports with the store.
 //!
 //! `fleet/decisions` has the state, and `fleet/reports/REPLICA` the report of a replica. Earlier releases read neither.
+//!
+//! An exchange lists these keys, and reads only the values whose revision is new. It then writes the state if changes are pending,
+//! and the report of this replica if that has changed. Say two replicas propose `Pass` for the same step. The second one loses the
+//! compare-and-swap, and reads again. Its change has no effect on the new state, so it writes nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,11 +14,11 @@ use portolan_core::LogLimit;
 use portolan_core::internal::lock;
 use tokio::time::sleep;
 
-use super::handle::{Fleet, Known};
+use super::handle::{Fleet, OtherReplica, Outage};
 use super::reports::ReplicaReport;
-use super::state::{FleetChange, FleetState};
+use super::state::{FleetChange, FleetState, Requested};
 use crate::driver::stores::RETRY;
-use crate::replication::{BACKLOG, Link, Proposal, Replicated, StoredKey, replicate};
+use crate::replication::{BACKLOG, Ledger, Link, Proposal, Replicated, StoredKey, replicate};
 use crate::status::event::Event;
 use crate::store::StoreError;
 
@@ -33,6 +37,25 @@ const MAX_REPORTS: usize = 128;
 pub(crate) enum Unreadable {
     Fails,
     IsDiscarded,
+}
+
+/// The content of the store, as far as this replica has read or written it.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    /// The revision of the whole store.
+    revision: u64,
+    state: Arc<FleetState>,
+    state_revision: u64,
+    /// By replica.
+    reports: BTreeMap<u64, KnownReport>,
+    own: ReplicaReport,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct KnownReport {
+    revision: u64,
+    /// The time at which this revision was read.
+    since: Duration,
 }
 
 /// One exchange of the state.
@@ -62,30 +85,41 @@ impl Fleet {
     /// Returns the revision of the store before the writes.
     pub(crate) async fn sync(&self, unreadable: Unreadable) -> Result<u64, StoreError> {
         let mut known = self.known.lock().await;
-        let before = (self.state(), known.reports.clone());
+        let state_before = self.state();
+        let reports_before = known.reports.clone();
         let result = self.exchange(&mut known, unreadable).await;
-        let (error, clock) = (
-            result.as_ref().err().map(ToString::to_string),
-            &self.settings.clock,
-        );
+
+        let clock = &self.settings.clock;
         let mut exchange = lock(&self.exchange);
-        let link = Link::new(error.is_some(), self.settings.is_shared);
-        exchange.ledger.set_link(link);
-        let since = exchange.error.take().map(|(_, since)| since);
-        exchange.error = error
-            .clone()
-            .map(|error| (error, since.unwrap_or_else(|| clock.time())));
-        let is_news = since.is_some() != error.is_some()
-            || *exchange.ledger.state() != before.0
-            || known.reports != before.1;
+        exchange
+            .ledger
+            .set_link(Link::new(result.is_err(), self.settings.is_shared));
+        let earlier_outage = exchange.outage.take();
+        if let Err(error) = &result {
+            let since = match &earlier_outage {
+                Some(outage) => outage.since,
+                None => clock.time(),
+            };
+            let reason = error.to_string();
+            exchange.outage = Some(Outage { reason, since });
+        }
+        let is_news = earlier_outage.is_some() != result.is_err()
+            || *exchange.ledger.state() != state_before
+            || known.reports != reports_before;
         let is_read = exchange.is_read;
         drop(exchange);
-        if is_news || is_read != self.is_read() {
+
+        // The groups wait for the first read even if the store is empty.
+        let view_lacks_first_read = is_read != self.is_read();
+        if is_news || view_lacks_first_read {
             self.needs_pass.notify_one();
         }
-        if let Some(error) = error.filter(|_| since.is_none()) {
+        if let Err(error) = &result
+            && earlier_outage.is_none()
+        {
+            let text = "the decision store failed";
             self.stores
-                .log_error("", &error, "the decision store failed", clock.elapsed());
+                .log_error("", &error.to_string(), text, clock.elapsed());
         }
         result
     }
@@ -98,27 +132,40 @@ impl Fleet {
             keys: BTreeMap::new(),
         };
         replicate(&mut state).await?;
-        let (key, own) = (
-            report_key(self.settings.replica),
-            lock(&self.exchange).own.clone(),
-        );
-        let (expected, is_empty) = (
-            state.keys.get(&key).copied(),
-            own == ReplicaReport::default(),
-        );
-        if expected.map_or(!is_empty, |_| is_empty || own != known.own) {
-            let records = &self.stores.records;
-            let value = (!is_empty).then_some(&own);
-            match records
-                .set_value(&key, expected.unwrap_or_default(), value)
-                .await?
-            {
-                true => known.own = own,
-                // Another replica has deleted the report as expired.
-                false => self.needs_sync.notify_one(),
-            }
-        }
+        let keys = state.keys;
+        self.write_report(known, &keys).await?;
         Ok(known.revision)
+    }
+
+    /// An empty report is deleted, so that an idle replica leaves nothing in the store.
+    async fn write_report(
+        &self,
+        known: &mut Known,
+        keys: &BTreeMap<String, u64>,
+    ) -> Result<(), StoreError> {
+        let key = report_key(self.settings.replica);
+        let own = lock(&self.exchange).own.clone();
+        let is_empty = own == ReplicaReport::default();
+        let revision = keys.get(&key).copied();
+        let is_up_to_date = match revision {
+            Some(_) => !is_empty && own == known.own,
+            None => is_empty,
+        };
+        if is_up_to_date {
+            return Ok(());
+        }
+        let value = if is_empty { None } else { Some(&own) };
+        let records = &self.stores.records;
+        let is_written = records
+            .set_value(&key, revision.unwrap_or_default(), value)
+            .await?;
+        if is_written {
+            known.own = own;
+        } else {
+            // Another replica has deleted the report as expired.
+            self.needs_sync.notify_one();
+        }
+        Ok(())
     }
 
     async fn read_reports(
@@ -126,48 +173,73 @@ impl Fleet {
         known: &mut Known,
         keys: &BTreeMap<String, u64>,
     ) -> Result<(), StoreError> {
-        let (records, now) = (&self.stores.records, self.settings.clock.elapsed());
-        let replica = |key: &str| u64::from_str_radix(key.strip_prefix(REPORTS)?, 16).ok();
-        let listed = keys
-            .iter()
-            .filter_map(|(key, revision)| Some((*revision, replica(key)?)));
-        let mut listed: Vec<_> = listed
-            .filter(|(_, it)| *it != self.settings.replica)
-            .collect();
-        listed.sort_unstable_by(|a, b| b.cmp(a));
-        listed.truncate(MAX_REPORTS);
+        let records = &self.stores.records;
+        let now = self.settings.clock.elapsed();
+        let listed = newest_reports(keys, self.settings.replica);
         let is_listed = |replica: &u64| listed.iter().any(|(_, other)| other == replica);
         known.reports.retain(|replica, _| is_listed(replica));
         lock(&self.exchange)
             .others
             .retain(|replica, _| is_listed(replica));
+
         for (revision, replica) in listed {
             let key = report_key(replica);
-            match known.reports.get(&replica) {
-                Some((read, since)) if *read == revision => {
-                    if now >= *since + REPORT_EXPIRY {
-                        // A store that cannot delete can still be read.
-                        let _ = records
-                            .set_value(&key, revision, None::<&ReplicaReport>)
-                            .await;
-                    }
+            if let Some(read) = known.reports.get(&replica)
+                && read.revision == revision
+            {
+                if now >= read.since + REPORT_EXPIRY {
+                    // A store that cannot delete can still be read, so the error does not count.
+                    let _ = records
+                        .set_value(&key, revision, None::<&ReplicaReport>)
+                        .await;
                 }
-                _ => {
-                    let mut report: ReplicaReport =
-                        records.value(&key).await?.1.unwrap_or_default();
-                    // In a store that no other replica uses, the report is from an earlier process.
-                    let changed = self.settings.is_shared.then_some(now);
-                    if changed.is_none() {
-                        (report.first_step, report.votes) = (None, Vec::new());
-                    }
-                    lock(&self.exchange)
-                        .others
-                        .insert(replica, (Arc::new(report), changed));
-                    known.reports.insert(replica, (revision, now));
-                }
+                continue;
             }
+            // An unreadable report counts as an empty one.
+            let (_, report) = records.value::<ReplicaReport>(&key).await?;
+            let mut other = OtherReplica {
+                report: report.unwrap_or_default(),
+                changed: Some(now),
+            };
+            if !self.settings.is_shared {
+                // No other replica uses the store, so the report is from an earlier process. Only its seats still count.
+                other.changed = None;
+                other.report.first_step = None;
+                other.report.votes = Vec::new();
+            }
+            lock(&self.exchange).others.insert(replica, other);
+            known.reports.insert(
+                replica,
+                KnownReport {
+                    revision,
+                    since: now,
+                },
+            );
         }
         Ok(())
+    }
+}
+
+impl FleetKey<'_> {
+    /// Reads the state if its revision is new. Returns whether it was unreadable, and must be replaced.
+    async fn read_state(&mut self) -> Result<bool, StoreError> {
+        let listed_revision = self.keys.get(STATE).copied().unwrap_or_default();
+        if listed_revision == self.known.state_revision {
+            return Ok(false);
+        }
+        let records = &self.fleet.stores.records;
+        let (revision, state) = records.value::<FleetState>(STATE).await?;
+        if let Err(problem) = &state
+            && self.unreadable == Unreadable::Fails
+        {
+            return Err(StoreError::new(format!(
+                "cannot read the stored decisions of the fleet: {problem}; release the fleet to discard them"
+            )));
+        }
+        let is_damaged = state.is_err();
+        self.known.state_revision = revision;
+        self.known.state = Arc::new(state.unwrap_or_default());
+        Ok(is_damaged)
     }
 }
 
@@ -175,46 +247,27 @@ impl StoredKey for FleetKey<'_> {
     type State = Arc<FleetState>;
 
     async fn read(&mut self) -> Result<(Proposal<Self::State>, bool), StoreError> {
-        let (records, known) = (&self.fleet.stores.records, &mut *self.known);
-        let (revision, keys) = records.keys(PREFIX).await?;
+        let (revision, keys) = self.fleet.stores.records.keys(PREFIX).await?;
         // A store whose revision went back has other content under the same revisions.
-        if revision < known.revision {
-            *known = Known::default();
+        if revision < self.known.revision {
+            *self.known = Known::default();
         }
-        (known.revision, self.keys) = (revision, keys);
-        let mut is_damaged = false;
-        if self.keys.get(STATE).copied().unwrap_or_default() != known.state.0 {
-            let (revision, state) = records.value::<FleetState>(STATE).await?;
-            is_damaged = state.is_err();
-            if let (Err(problem), Unreadable::Fails) = (&state, self.unreadable) {
-                return Err(StoreError::new(format!(
-                    "cannot read the stored decisions of the fleet: {problem}; release the fleet to discard them"
-                )));
-            }
-            known.state = (revision, Arc::new(state.unwrap_or_default()));
-        }
-        self.fleet.read_reports(known, &self.keys).await?;
+        self.known.revision = revision;
+        self.keys = keys;
+        let is_damaged = self.read_state().await?;
+        self.fleet.read_reports(self.known, &self.keys).await?;
+
+        let stored = &self.known.state;
         let mut exchange = lock(&self.fleet.exchange);
         exchange.is_read = true;
-        let (ledger, stored) = (&mut exchange.ledger, &known.state.1);
-        // If the store has lost a newer state, the proposal restores that.
-        if stored.changed >= ledger.stored().changed && stored != ledger.stored() {
+        let ledger = &mut exchange.ledger;
+        // If the store has lost a newer state, the ledger keeps that, and the proposal restores it.
+        let has_lost_state = stored.changed < ledger.stored().changed;
+        if !has_lost_state && stored != ledger.stored() {
             ledger.rebase(Arc::clone(stored), |_| ());
         }
-        if ledger.pending().len() > BACKLOG && ledger.is_alone() {
-            // No other replica writes, so the result can replace the changes.
-            ledger.rebase(Arc::clone(ledger.state()), Vec::clear);
-        } else if ledger.pending().len() > BACKLOG {
-            // The next pass repeats those that are still needed, and the groups keep their verdicts.
-            use FleetChange::{Release, ReleaseQuarantines, Retry, Rollback};
-            ledger.rebase(Arc::clone(ledger.stored()), |pending| {
-                pending.retain(|((it, _), _)| {
-                    matches!(
-                        it,
-                        Rollback(_) | Release(_) | ReleaseQuarantines(_) | Retry(_)
-                    )
-                });
-            });
+        if ledger.pending().len() > BACKLOG {
+            shorten_backlog(ledger);
         }
         let proposal = ledger.propose(ledger.pending().len());
         let is_news = is_damaged || proposal.state != *stored;
@@ -222,8 +275,10 @@ impl StoredKey for FleetKey<'_> {
     }
 
     async fn swap(&mut self, state: &Self::State) -> Result<bool, StoreError> {
+        let expected = self.known.state_revision;
         // The new revision is unknown, so the next exchange reads the value.
-        let (expected, _) = std::mem::replace(&mut self.known.state, (u64::MAX, Arc::default()));
+        self.known.state_revision = u64::MAX;
+        self.known.state = Arc::default();
         let records = &self.fleet.stores.records;
         records.set_value(STATE, expected, Some(&**state)).await
     }
@@ -238,22 +293,69 @@ impl StoredKey for FleetKey<'_> {
 }
 
 impl Replicated for Arc<FleetState> {
-    /// With its requester.
-    type Change = (FleetChange, Option<Arc<str>>);
+    type Change = Requested;
 
-    fn replay(&mut self, (change, by): &Self::Change, at: SystemTime) -> Vec<Event> {
-        Vec::from_iter(Self::make_mut(self).apply(change, by.as_deref(), at))
+    fn replay(&mut self, requested: &Requested, at: SystemTime) -> Vec<Event> {
+        let requester = requested.requester.as_deref();
+        let event = Self::make_mut(self).apply(&requested.change, requester, at);
+        event.into_iter().collect()
     }
 
-    /// A rollout only advances through a shared store, because another replica may have stopped it. Operators can override that.
-    fn anticipates((change, _): &Self::Change, link: Link) -> bool {
-        use FleetChange::{Complete, Count, Draft, Drop, Join, Pass, Skip};
-        match change {
-            Draft(..) | Pass(..) | Complete(_) | Count(..) => link == Link::Alone,
-            Join { .. } | Skip(_) | Drop(_) => link != Link::Works,
+    fn anticipates(requested: &Requested, link: Link) -> bool {
+        match requested.change {
+            // A rollout only advances through a shared store, because another replica may have stopped it.
+            FleetChange::Draft { .. }
+            | FleetChange::Pass { .. }
+            | FleetChange::Complete { .. }
+            | FleetChange::ListNodes { .. } => link == Link::Alone,
+            // The store orders these among the replicas. During an outage, a rollout must still start, and an operator can end it.
+            FleetChange::Join { .. } | FleetChange::Skip(_) | FleetChange::Drop(_) => {
+                link != Link::Works
+            }
+            // Failures and the other commands never wait.
             _ => true,
         }
     }
+}
+
+/// After a long outage of the store.
+fn shorten_backlog(ledger: &mut Ledger<Arc<FleetState>>) {
+    if ledger.is_alone() {
+        // No other replica writes, so the result can replace the changes.
+        ledger.rebase(Arc::clone(ledger.state()), Vec::clear);
+        return;
+    }
+    // The next pass repeats the other changes if they are still needed, and the groups keep their verdicts.
+    ledger.rebase(Arc::clone(ledger.stored()), |pending| {
+        pending.retain(|(requested, _)| is_proposed_only_once(&requested.change));
+    });
+}
+
+fn is_proposed_only_once(change: &FleetChange) -> bool {
+    matches!(
+        change,
+        FleetChange::Rollback(_)
+            | FleetChange::Release(_)
+            | FleetChange::ReleaseQuarantines(_)
+            | FleetChange::Retry(_)
+    )
+}
+
+/// The revision and the replica of the other reports, newest first.
+fn newest_reports(keys: &BTreeMap<String, u64>, own_replica: u64) -> Vec<(u64, u64)> {
+    let mut listed = Vec::new();
+    for (key, revision) in keys {
+        if let Some(digits) = key.strip_prefix(REPORTS)
+            && let Ok(replica) = u64::from_str_radix(digits, 16)
+            && replica != own_replica
+        {
+            listed.push((*revision, replica));
+        }
+    }
+    listed.sort_unstable();
+    listed.reverse();
+    listed.truncate(MAX_REPORTS);
+    listed
 }
 
 fn report_key(replica: u64) -> String {

@@ -1,54 +1,97 @@
 //! Recognizes the change of a failed cohort in a group that starts later. Such a group can have a configuration of its own.
+//! `coordinator/withheld.rs` collects the changes.
 
 use std::collections::BTreeSet;
 
-use portolan_core::{Resource, Snapshot, TypeUrl, Version};
+use portolan_core::{Name, Resource, Snapshot, TypeUrl, Version};
 
 use super::state::FleetState;
 use crate::configuration::{Config, ConfigId};
 
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Withheld {
-    /// Changes with the groups that failed cohorts hold.
+pub(crate) struct WithheldChanges {
+    /// Changes with the groups that failed cohorts have rolled back.
     pub(crate) key: u64,
-    /// The changed resources that no group is served, each with its cohort.
-    pub(crate) resources: Vec<(Changed, ConfigId)>,
+    /// The changed resources that no group is served.
+    resources: Vec<Changed>,
     /// The configurations of failed cohorts that other groups are served.
-    pub(crate) served: BTreeSet<ConfigId>,
+    served: BTreeSet<ConfigId>,
 }
 
+/// A version of a resource, and the cohort that failed with it.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Changed(TypeUrl, String, Version);
+struct Changed {
+    type_url: TypeUrl,
+    name: Name,
+    version: Version,
+    cohort: ConfigId,
+}
 
-impl Withheld {
+impl WithheldChanges {
+    pub(crate) fn new(key: u64) -> Self {
+        Self {
+            key,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.resources.len()
+    }
+
+    /// Of several cohorts with one version, the first one counts.
+    pub(crate) fn add(&mut self, resource: &Resource, cohort: ConfigId) {
+        if self.resources.iter().any(|known| known.is(resource)) {
+            return;
+        }
+        self.resources.push(Changed {
+            type_url: resource.type_url().clone(),
+            name: resource.name().clone(),
+            version: resource.version().clone(),
+            cohort,
+        });
+    }
+
+    /// Some group serves this configuration, so a new group may have it and its resources too.
+    pub(crate) fn exempt(&mut self, served: &Config, state: &FleetState) {
+        self.resources
+            .retain(|changed| !changed.is_in(&served.snapshot));
+        if state.failed().any(|cohort| cohort.has(served.id)) {
+            self.served.insert(served.id);
+        }
+    }
+
     /// The cohort that a group follows if this is its first model.
     pub(crate) fn cohort_of(&self, model: &Config, state: &FleetState) -> Option<ConfigId> {
-        let listed = state.cohort_of(model.id).filter(|cohort| {
-            cohort.verdict.is_none()
-                || (cohort.failure().is_some() && !self.served.contains(&model.id))
-        });
-        listed.map(|cohort| cohort.id).or_else(|| {
-            let mut resources = self.resources.iter();
-            Some(
-                resources
-                    .find(|(changed, _)| changed.is_in(&model.snapshot))?
-                    .1,
-            )
-        })
+        if let Some(cohort) = state.cohort_of(model.id) {
+            let is_withheld = cohort.has_failed() && !self.served.contains(&model.id);
+            if cohort.is_running() || is_withheld {
+                return Some(cohort.id);
+            }
+        }
+        for changed in &self.resources {
+            if changed.is_in(&model.snapshot) {
+                return Some(changed.cohort);
+            }
+        }
+        None
     }
 }
 
 impl Changed {
-    pub(crate) fn of(resource: &Resource) -> Self {
-        Self(
-            resource.type_url().clone(),
-            resource.name().to_string(),
-            resource.version().clone(),
-        )
+    fn is(&self, resource: &Resource) -> bool {
+        self.type_url == *resource.type_url()
+            && self.name == *resource.name()
+            && self.version == *resource.version()
     }
 
-    pub(crate) fn is_in(&self, snapshot: &Snapshot) -> bool {
-        let found = snapshot.lookup(&self.0, &self.1).present();
-        found.is_some_and(|resource| *resource.version() == self.2)
+    fn is_in(&self, snapshot: &Snapshot) -> bool {
+        match snapshot
+            .lookup(&self.type_url, self.name.as_str())
+            .present()
+        {
+            Some(resource) => *resource.version() == self.version,
+            None => false,
+        }
     }
 }

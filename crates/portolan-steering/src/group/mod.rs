@@ -22,7 +22,7 @@
 //!
 //! # Terms
 //!
-//! `docs/internals/terms.md` defines *ledger*, *hold*, *cohort*, *probe*, *piece* and *turn*. This module also uses these words:
+//! `docs/internals/terms.md` defines the words that other modules share, such as *ledger*, *hold*, *cohort* and *suspect*. This module adds:
 //!
 //! | word | meaning |
 //! |---|---|
@@ -32,29 +32,25 @@
 //! | base | the configuration of the nodes that do not get the model. `ConfigId::UNKNOWN` if this replica never had one |
 //! | denied configuration | a configuration that was rolled back. A denial by a gate is unrelated |
 //! | history, timeline | the configurations of the last models; the periods in which each configuration was the served one |
-//! | record of a group | its entry in the decision store. A *local* ledger has none. `TurnEnd::record` is unrelated |
-//! | fleet, order | the decisions that concern many groups; an operator's rollback of all groups |
-//! | pass | one run of the driver over a group, or of the coordinator over all groups |
 //! | labelled, drafted canary | a node that a step selects by its attributes; a node that the judge adds to a step |
-//! | finding, suspect | a version of a piece that nodes NACK; a finding with its votes |
-//! | unit | the pieces that the quarantine must withhold together, such as virtual hosts that exchange domains |
 //!
 //! # Files
 //!
 //! [`Group`] receives the events. Most rules are in the types that it owns and in free functions, which all work on one
 //! [`GroupState`](state::GroupState).
 //!
-//! | subject | files |
+//! | place | subject |
 //! |---|---|
-//! | the events | `node_group` (passes), `models` (publisher and disk), `exchange` (store and operators), `connections` (streams) |
-//! | the reports | `status`, `holds`, `placement` |
-//! | the data that all rules read | `state`, `streams`, `variants` |
-//! | one stream | `stream`, `subscriptions`, `claims`, `answer`, `acks`, `probing` |
-//! | the snapshot of a stream | `offers`, `arrivals`, `recognition`, `left_out`, `waking` |
-//! | the rollout | `canaries` |
-//! | the quarantine | `quarantine`, `searches`, `votes`, `second_try`, `corrections` |
-//! | the group in the fleet | `membership`, `following`, `summary` |
-//! | slow disks, groups without nodes, warnings | `staging`, `retention`, `notices` |
+//! | `node_group` | the owner of all state, and the passes over it |
+//! | `events/` | the events from the publisher and the disk, the store and operators, and the streams |
+//! | `state/` | the data that all rules read |
+//! | `stream/` | one stream: its subscriptions, claims and answers |
+//! | `offers/` | the snapshot that a stream gets |
+//! | `rollout` | the streams as the judge of a rollout sees them |
+//! | `quarantine/` | searches, votes, and the end of a quarantine |
+//! | `fleet/` | the group in a shared rollout or a rollback of all groups |
+//! | `reports/` | the status, the holds and the warnings |
+//! | `staging`, `retention` | slow disks; groups without nodes |
 
 mod events;
 mod fleet;

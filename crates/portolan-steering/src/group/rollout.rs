@@ -5,7 +5,7 @@
 //! other replicas, and returns the next change. Here it waits for `b`, and then drafts `c` if no canary has tested `r2`.
 //!
 //! A group that shares its rollout has no judge. The pass of the fleet adds its streams to the tally of the cohort, which
-//! `coordinator/cohorts.rs` passes to another `Judge`. A new condition for a step must work with both tallies.
+//! `coordinator/running.rs` passes to another `Judge`. A new condition for a step must work with both tallies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,10 +93,8 @@ impl GroupRollout {
             let mut observed = tally.observed(settings.quorum);
             observed.is_isolated = state.is_isolated();
             change = judge.judge(&rollout, observed, plan, &settings, now);
-            if plan.health_check.is_some()
-                && tally.has_acks()
-                && judge.start_check(&tally.acked, now)
-            {
+            if plan.health_check.is_some() && tally.has_acks() && judge.is_check_due(now) {
+                judge.check_started(&tally.acked, now);
                 health_check = Some(tally.canary(rollout.step, None));
             }
         } else if settings.shares_rollouts()

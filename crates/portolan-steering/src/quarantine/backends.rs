@@ -2,7 +2,7 @@
 //!
 //! One change moves a route from `blue` to `green`, removes the endpoints of `blue`, and makes the listener invalid. The route is in
 //! the unit of the listener, but endpoints are never withheld, so the old route would fail each request. With a plain server, the
-//! client ACKs the new route and keeps its old listener. The quarantine therefore sends such a unit undivided. The same holds if the
+//! client ACKs the new route and keeps its old listener. The quarantine therefore sends such a unit undivided. The same applies if the
 //! change deletes `blue`: the quarantine could keep its cluster, but not its pods.
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT};

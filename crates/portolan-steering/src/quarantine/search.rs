@@ -77,7 +77,7 @@ impl Search {
 
     /// Before a NACK is counted, drops the added pieces that it does not concern.
     pub(super) fn narrow(&mut self, is_nacked: impl Fn(&StoredPiece) -> bool) {
-        // Otherwise the NACK concerns another member of their units.
+        // Otherwise the NACK concerns another piece of their units.
         if self.trying.iter().any(&is_nacked) {
             self.trying.retain(is_nacked);
         }

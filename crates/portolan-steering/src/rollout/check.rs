@@ -29,8 +29,7 @@ impl CheckCall {
         }
     }
 
-    /// Returns `None` if the canaries have left for good. Their successors then get a call of their own.
-    pub(super) fn attended(mut self, nodes: &Attendance, now: Duration) -> Option<Self> {
+    pub(super) fn note_attendance(&mut self, nodes: &Attendance, now: Duration) {
         let is_attended = self
             .canaries
             .iter()
@@ -40,17 +39,23 @@ impl CheckCall {
         } else if self.deserted.is_none() {
             self.deserted = Some(now);
         }
-        let is_void = self.deserted.is_some_and(|at| now >= at + RECONNECTION);
-        if is_void { None } else { Some(self) }
+    }
+
+    /// Whether the canaries have left for good. Their successors then get a call of their own.
+    pub(super) fn is_void(&self, now: Duration) -> bool {
+        self.deserted
+            .is_some_and(|since| now >= since + RECONNECTION)
     }
 
     pub(super) fn has_passed(&self) -> bool {
         matches!(self.result, Some(Ok(())))
     }
 
-    /// The error, if it counts now.
-    pub(super) fn error(&self) -> Option<&String> {
-        let error = self.result.as_ref()?.as_ref().err();
-        error.filter(|_| self.deserted.is_none())
+    /// The error, unless the absence of the canaries may have caused it.
+    pub(super) fn error(&self) -> Option<&str> {
+        match &self.result {
+            Some(Err(error)) if self.deserted.is_none() => Some(error),
+            _ => None,
+        }
     }
 }

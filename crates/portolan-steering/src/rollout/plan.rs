@@ -1,3 +1,5 @@
+//! The plan of a rollout, as the user writes it.
+
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -128,7 +130,8 @@ impl Step {
 
     /// Selects the nodes whose metadata has this text for this key. The step times out if there is no canary.
     pub fn label(key: impl Into<String>, value: impl Into<String>) -> Self {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         Self::nodes(move |node| {
             node.metadata().get(&key).and_then(MetadataValue::as_str) == Some(&value)
         })

@@ -1,4 +1,8 @@
 //! The part of a rollout that the replicas share.
+//!
+//! Say the rollout of `v2` is in its third step when `v3` arrives. The rollout of `v3` starts with the first step, and lists `v2` as
+//! overtaken. Both select the same nodes in each step. A node of the first step gets `v3`, one of the second or third step keeps
+//! `v2`, and the others keep the base. When `v3` reaches the third step, no node has `v2` any longer, and the entry ends.
 
 use std::collections::BTreeSet;
 
@@ -23,10 +27,10 @@ pub(crate) struct Rollout {
     pub(crate) drafted: Vec<String>,
     /// By replica, oldest first.
     pub(super) reports: Vec<(u64, Report)>,
-    /// The configuration that orders the nodes, if it is not `to`. A rollout keeps the order of the one that it overtakes, so each of
+    /// The configuration that ranks the nodes, if it is not `to`. A rollout keeps the ranks of the one that it overtakes, so each of
     /// its steps selects the same nodes.
-    #[serde(default)]
-    order: Option<ConfigId>,
+    #[serde(default, rename = "order")]
+    ranked_by: Option<ConfigId>,
     /// The overtaken rollouts that reached more nodes than this one, with their steps. Newer ones follow, and have lower steps.
     #[serde(default)]
     overtaken: Vec<(ConfigId, usize)>,
@@ -88,12 +92,39 @@ impl Report {
         report
     }
 
+    /// Whether the report is on the present canaries of a rollout. Earlier releases do not report the number of drafted nodes.
+    pub(super) fn covers(&self, rollout: &Rollout) -> bool {
+        let has_all_drafted = self
+            .drafted
+            .is_none_or(|drafted| drafted == rollout.drafted.len());
+        self.step == rollout.step && has_all_drafted
+    }
+
+    /// Adds the answers of another replica.
+    pub(super) fn add(&mut self, other: &Self) {
+        self.coverage.add(other.coverage);
+        self.acked += other.acked;
+        self.waiting += other.waiting;
+        self.nacked.extend(other.nacked.iter().cloned());
+        self.is_soaking |= other.is_soaking;
+        if self.error.is_empty() {
+            self.error.clone_from(&other.error);
+        }
+    }
+
+    pub(super) fn canaries(&self) -> usize {
+        self.acked + self.waiting + self.nacked.len()
+    }
+
     pub(crate) fn is_original_in(&self, step: usize) -> bool {
         self.roll_in(step).is_some_and(|roll| roll.is_original)
     }
 
     pub(super) fn roll_in(&self, step: usize) -> Option<&Roll> {
-        self.roll.as_ref().filter(|_| self.step == step)
+        if self.step != step {
+            return None;
+        }
+        self.roll.as_ref()
     }
 }
 
@@ -162,7 +193,7 @@ impl Rollout {
             step: 0,
             drafted: Vec::new(),
             reports: Vec::new(),
-            order: None,
+            ranked_by: None,
             overtaken: Vec::new(),
             inherited: 0,
             answers: Vec::new(),
@@ -171,13 +202,13 @@ impl Rollout {
 
     /// Starts the next rollout. Nodes keep the configuration of this one until the next one reaches them.
     pub(crate) fn overtaken_by(mut self, to: ConfigId) -> Self {
+        // The new rollout reaches the nodes of the first step at once.
         if self.step > 0 {
             self.overtaken.push((self.to, self.step));
         }
-        self.drafted
-            .drain(..self.drafted.len().saturating_sub(MAX_INHERITED));
+        keep_newest(&mut self.drafted, MAX_INHERITED);
         Self {
-            order: self.order.or(Some(self.to)),
+            ranked_by: self.ranked_by.or(Some(self.to)),
             overtaken: self.overtaken,
             inherited: self.drafted.len(),
             drafted: self.drafted,
@@ -220,12 +251,14 @@ impl Rollout {
 
     /// Whether the rollout of this configuration had passed all soak times when it was overtaken.
     pub(crate) fn was_overtaken_in_last_step(&self, config: ConfigId, plan: &RolloutPlan) -> bool {
-        let last = plan.steps.last();
-        if last.is_some_and(|step| !step.soak_time.is_zero()) {
+        if let Some(last) = plan.steps.last()
+            && !last.soak_time.is_zero()
+        {
             return false;
         }
-        let mut overtaken = self.overtaken.iter();
-        overtaken.any(|(id, step)| *id == config && step + 1 >= plan.steps.len())
+        self.overtaken
+            .iter()
+            .any(|(id, step)| *id == config && step + 1 >= plan.steps.len())
     }
 
     /// The number of nodes that this rollout drafted.
@@ -236,8 +269,13 @@ impl Rollout {
     pub(crate) fn report(&mut self, replica: u64, report: &Report) {
         self.reports.retain(|(other, _)| *other != replica);
         self.reports.push((replica, report.clone()));
+        keep_newest(&mut self.reports, MAX_REPORTS);
+    }
+
+    pub(super) fn has_report(&self, replica: u64, report: &Report) -> bool {
         self.reports
-            .drain(..self.reports.len().saturating_sub(MAX_REPORTS));
+            .iter()
+            .any(|(other, stored)| *other == replica && stored == report)
     }
 
     pub(crate) fn has_answers(&self) -> bool {
@@ -253,14 +291,20 @@ impl Rollout {
     pub(crate) fn answer(&mut self, replica: u64, error: Option<String>) {
         self.answers.retain(|(other, _)| *other != replica);
         self.answers.push((replica, error));
-        self.answers
-            .drain(..self.answers.len().saturating_sub(MAX_REPORTS));
+        keep_newest(&mut self.answers, MAX_REPORTS);
     }
 
     /// The error of one node, if some nodes of the group NACK and none on any replica ACKs.
     pub(crate) fn unanimous_nack(&self) -> Option<&str> {
-        let errors = self.answers.iter().map(|(_, error)| error.as_deref());
-        errors.collect::<Option<Vec<_>>>()?.pop()
+        let mut last_error = None;
+        for (_, error) in &self.answers {
+            let Some(error) = error else {
+                // A node of this replica ACKs.
+                return None;
+            };
+            last_error = Some(error.as_str());
+        }
+        last_error
     }
 
     /// Whether a node is a canary. See [`RolloutPlan::chosen_in`].
@@ -275,23 +319,21 @@ impl Rollout {
         node: &str,
         chosen_in: Option<usize>,
     ) -> Option<ConfigId> {
-        let mut rollouts = self
-            .overtaken
-            .iter()
-            .copied()
-            .chain([(self.to, self.step)])
-            .rev();
-        Some(
-            rollouts
-                .find(|(_, step)| self.selects_in(*step, plan, node, chosen_in))?
-                .0,
-        )
+        if self.selects(plan, node, chosen_in) {
+            return Some(self.to);
+        }
+        for (config, step) in self.overtaken.iter().rev() {
+            if self.selects_in(*step, plan, node, chosen_in) {
+                return Some(*config);
+            }
+        }
+        None
     }
 
     /// From 0 to 99. It depends on the configuration, so that the same nodes do not bear the risk of every change.
     pub(crate) fn rank(&self, node: &str) -> u64 {
-        let order = self.order.unwrap_or(self.to);
-        digest([&order.0.to_le_bytes(), node.as_bytes()]) % 100
+        let config = self.ranked_by.unwrap_or(self.to);
+        digest([&config.0.to_le_bytes(), node.as_bytes()]) % 100
     }
 
     fn selects_in(
@@ -301,9 +343,21 @@ impl Rollout {
         node: &str,
         chosen_in: Option<usize>,
     ) -> bool {
-        let share = plan.through(step).iter().filter_map(Step::share).max();
-        chosen_in.is_some_and(|first| first <= step)
-            || self.drafted.iter().any(|drafted| drafted == node)
-            || share.is_some_and(|share| self.rank(node) < share.into())
+        let is_labelled = chosen_in.is_some_and(|first| first <= step);
+        let is_drafted = self.drafted.iter().any(|drafted| drafted == node);
+        if is_labelled || is_drafted {
+            return true;
+        }
+        // A node stays a canary, so the largest share so far counts.
+        match plan.through(step).iter().filter_map(Step::share).max() {
+            Some(percent) => self.rank(node) < u64::from(percent),
+            None => false,
+        }
     }
+}
+
+/// For a list whose oldest entry is the first.
+fn keep_newest<T>(list: &mut Vec<T>, max: usize) {
+    let surplus = list.len().saturating_sub(max);
+    list.drain(..surplus);
 }

@@ -1,12 +1,14 @@
 //! Adds up the streams of one group, or of all groups that share a rollout.
+//!
+//! The tally counts voters, not streams. Say the node `a` has one stream that has ACKed and one that has NACKed. It counts as one
+//! canary that NACKs, with the changed resources of both streams.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use portolan_core::{Resource, ResourceSet, ValueId};
 
-use super::judge::Observed;
 use super::plan::Canary;
-use super::state::Roll;
+use super::state::{Report, Roll};
 use super::turnover::{Attendance, Presence};
 use crate::configuration::ConfigId;
 
@@ -29,10 +31,8 @@ pub(crate) struct Subscriber<'a> {
 
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// By voter.
-    canaries: BTreeMap<String, (Outcome, u64)>,
-    /// The voter, the resources, the rank and the node of each other stream.
-    others: Vec<(String, u64, u64, String)>,
+    canaries: BTreeMap<String, CanaryVoter>,
+    others: Vec<OtherStream>,
     /// The nodes that ACKed, and their groups with their configurations.
     pub(crate) acked: BTreeSet<String>,
     groups: BTreeMap<String, ConfigId>,
@@ -43,8 +43,58 @@ pub(crate) struct Tally {
     pub(crate) nacked_in: BTreeSet<String>,
     /// The different sets of clusters that the canaries have ACKed.
     clusters: HashMap<ValueId, ResourceSet>,
-    labelled: BTreeSet<String>,
     attendance: Attendance,
+}
+
+#[derive(Debug)]
+struct CanaryVoter {
+    outcome: Outcome,
+    resources: u64,
+    is_labelled: bool,
+}
+
+/// A stream that is no canary.
+#[derive(Debug)]
+struct OtherStream {
+    voter: String,
+    resources: u64,
+    candidate: Candidate,
+}
+
+/// A node that can become a canary. The one with the lowest rank is the next that a larger share would select.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Candidate {
+    rank: u64,
+    node: String,
+}
+
+/// The nodes of this replica, as the judge needs them.
+#[derive(Debug, Default)]
+pub(crate) struct Observed {
+    pub(super) report: Report,
+    /// The next node for each combination of changed resources to which nodes subscribe.
+    pub(super) candidates: BTreeMap<u64, Candidate>,
+    /// Whether the decision store is unreachable.
+    pub(crate) is_isolated: bool,
+    /// Whether the step selects nodes by their attributes in groups that do not share the rollout.
+    pub(crate) has_unaffected_canaries: bool,
+    /// Whether further groups, and therefore canaries, can still join the rollout.
+    pub(crate) is_open: bool,
+    pub(super) attendance: Attendance,
+}
+
+impl Observed {
+    /// The next node that subscribes to one of the untested resources. If there are none, any node helps.
+    pub(super) fn best_candidate(&self, untested: u64) -> Option<&str> {
+        let mut best: Option<&Candidate> = None;
+        for (resources, candidate) in &self.candidates {
+            let helps = untested == 0 || resources & untested != 0;
+            if helps && best.is_none_or(|best| candidate < best) {
+                best = Some(candidate);
+            }
+        }
+        Some(best?.node.as_str())
+    }
 }
 
 impl Tally {
@@ -67,24 +117,26 @@ impl Tally {
             }
             Outcome::Waiting => {}
         }
-        if stream.is_labelled {
-            self.labelled.insert(stream.voter.to_owned());
-        }
-        let voter = self.canaries.entry(stream.voter.to_owned());
-        let (greatest, resources) = voter.or_insert((Outcome::Acked, 0));
-        *resources |= stream.resources;
-        if *greatest < outcome {
-            *greatest = outcome;
+        let entry = self.canaries.entry(stream.voter.to_owned());
+        let voter = entry.or_insert(CanaryVoter {
+            outcome: Outcome::Acked,
+            resources: 0,
+            is_labelled: false,
+        });
+        voter.resources |= stream.resources;
+        voter.is_labelled |= stream.is_labelled;
+        if voter.outcome < outcome {
+            voter.outcome = outcome;
         }
     }
 
     pub(crate) fn add_other(&mut self, stream: &Subscriber<'_>, rank: u64) {
-        self.others.push((
-            stream.voter.to_owned(),
-            stream.resources,
-            rank,
-            stream.node.to_owned(),
-        ));
+        let node = stream.node.to_owned();
+        self.others.push(OtherStream {
+            voter: stream.voter.to_owned(),
+            resources: stream.resources,
+            candidate: Candidate { rank, node },
+        });
     }
 
     pub(crate) fn add_present(&mut self, node: &str, stream: Presence) {
@@ -105,72 +157,84 @@ impl Tally {
 
     /// The number of voters.
     pub(crate) fn nodes(&self) -> usize {
-        let others = self.others.iter().map(|(voter, ..)| voter);
-        others
-            .chain(self.canaries.keys())
-            .collect::<HashSet<_>>()
-            .len()
+        let mut voters: HashSet<_> = self.canaries.keys().collect();
+        for other in &self.others {
+            voters.insert(&other.voter);
+        }
+        voters.len()
     }
 
+    /// Moves the attendance into the result, so a tally serves one run of the judge.
     pub(crate) fn observed(&mut self, quorum: usize) -> Observed {
         let mut observed = Observed {
+            report: self.report_on_canaries(quorum),
             attendance: std::mem::take(&mut self.attendance),
             ..Observed::default()
         };
-        let report = &mut observed.report;
-        let nacks = |voter: &&String| matches!(self.canaries[*voter], (Outcome::Nacked(_), _));
-        report.roll = Some(Roll {
-            labelled: self.labelled.len(),
-            labelled_nacks: self.labelled.iter().filter(nacks).count(),
-            ..Roll::default()
-        });
-        for (voter, resources, rank, node) in &self.others {
-            if self.canaries.contains_key(voter) {
+        for other in &self.others {
+            // Several nodes can have one voter. A second canary of it would add no vote.
+            if self.canaries.contains_key(&other.voter) {
                 continue;
             }
-            report.coverage.others |= resources;
-            let next = observed.candidates.get(resources);
-            if next.is_none_or(|(next, _)| rank < next) {
+            observed.report.coverage.others |= other.resources;
+            let next = observed.candidates.get(&other.resources);
+            if next.is_none_or(|next| other.candidate.rank < next.rank) {
                 observed
                     .candidates
-                    .insert(*resources, (*rank, node.clone()));
+                    .insert(other.resources, other.candidate.clone());
             }
         }
-        for (voter, (outcome, resources)) in &self.canaries {
-            match outcome {
+        observed
+    }
+
+    fn report_on_canaries(&self, quorum: usize) -> Report {
+        let mut report = Report::default();
+        let mut roll = Roll::default();
+        for (name, voter) in &self.canaries {
+            if voter.is_labelled {
+                roll.labelled += 1;
+            }
+            match &voter.outcome {
                 Outcome::Acked => {
                     report.acked += 1;
-                    report.coverage.acked |= resources;
+                    report.coverage.acked |= voter.resources;
                 }
                 Outcome::Waiting => report.waiting += 1,
                 Outcome::Nacked(error) => {
-                    report.coverage.nacked |= resources;
+                    report.coverage.nacked |= voter.resources;
+                    if voter.is_labelled {
+                        roll.labelled_nacks += 1;
+                    }
+                    // A quorum fails the step, so further names would only enlarge the record.
                     if report.nacked.len() < quorum {
-                        report.nacked.insert(voter.clone());
+                        report.nacked.insert(name.clone());
                         report.error.clone_from(error);
                     }
                 }
             }
         }
-        observed
+        report.roll = Some(roll);
+        report
     }
 
     /// The input of a health check. `step` is from 0.
     pub(crate) fn canary(&self, step: usize, shared: Option<ConfigId>) -> Canary {
         let first = self.groups.first_key_value();
         let (group, config) = first.expect("a health check only starts after an ACK");
-        let others: BTreeSet<_> = self.others.iter().map(|(.., node)| node).collect();
+        let mut others = BTreeSet::new();
+        for other in &self.others {
+            let node = &other.candidate.node;
+            if !self.acked.contains(node) {
+                others.insert(node);
+            }
+        }
         Canary {
             group: group.clone(),
             config: *config,
             step: step + 1,
             nodes: self.acked.iter().cloned().collect(),
             groups: self.groups.keys().cloned().collect(),
-            others: others
-                .into_iter()
-                .filter(|node| !self.acked.contains(*node))
-                .cloned()
-                .collect(),
+            others: others.into_iter().cloned().collect(),
             shared,
             clusters: self.clusters.values().cloned().collect(),
         }
@@ -194,19 +258,21 @@ impl Common {
     /// FNV-1a, which is equal in all processes, and cheap enough for all changed resources of all groups.
     pub(crate) fn name(resource: &Resource) -> u64 {
         let url = resource.type_url().as_str();
-        let bytes = url
-            .rsplit('.')
-            .next()
-            .unwrap_or(url)
-            .bytes()
-            .chain(resource.name().bytes());
-        bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-        })
+        let message = url.rsplit('.').next().unwrap_or(url);
+        let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+        for byte in message.bytes().chain(resource.name().bytes()) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        }
+        hash
     }
 
+    /// No bit for a resource that only one group has.
     pub(crate) fn bit(&self, resource: &Resource) -> u64 {
         let name = Self::name(resource);
-        u64::from(self.names.contains(&name)) << (name % 61)
+        if self.names.contains(&name) {
+            1 << (name % 61)
+        } else {
+            0
+        }
     }
 }

@@ -3,6 +3,10 @@
 //! Each node that was connected when the step began has a *seat*. A seat is *steady* while that connection lasts, or when a successor
 //! has soaked. Replicas only add up numbers, because a successor can have another id and another replica. The seats of a replica that
 //! stops remain in its last report, so a restart forgets no lost canary.
+//!
+//! Say a step begins with 3 canaries and 20 other nodes. One canary crashes, so 2 of 3 seats are steady. The other nodes have lost no
+//! seat, so chance does not explain that, and one canary is *missing*. Its replacement connects, and is present. After its soak time
+//! the third seat is steady again. If the replacement crashes too, that is a *relapse*.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
@@ -58,11 +62,12 @@ pub(crate) struct Attendance {
 pub(super) struct Seats {
     /// The streams that were open at this time have seats.
     began: Duration,
+    /// Whether `began` was moved, which happens only once.
     is_gathered: bool,
     has_counted: bool,
     left: BTreeMap<String, Left>,
-    /// Of the other nodes, and of the canaries.
-    relapses: [usize; 2],
+    canary_relapses: usize,
+    other_relapses: usize,
 }
 
 #[derive(Debug)]
@@ -81,68 +86,72 @@ impl Seats {
 
     /// For a newer change with the same canaries. They keep their seats, or each commit would find new nodes to crash.
     pub(super) fn inherited(mut self) -> Self {
-        self.relapses = [0; 2];
+        self.canary_relapses = 0;
+        self.other_relapses = 0;
         self
     }
 
     pub(super) fn count(&mut self, nodes: &Attendance, soak: Duration, now: Duration) -> Turnover {
-        let oldest = || nodes.present.values().map(|presence| presence.opened).min();
-        if !std::mem::replace(&mut self.has_counted, true)
-            && oldest().is_some_and(|opened| now.saturating_sub(opened) < SETTLED)
-        {
-            self.began = now + GATHERING;
-            self.is_gathered = true;
-        }
-        self.note_ended(nodes);
-        let mut sides = [Count::default(); 2];
-        let mut lost = BTreeSet::new();
-        let has_soaked = |presence: &Presence| {
-            presence
-                .soaks_since
-                .is_some_and(|since| now >= since.saturating_add(soak))
-        };
-        for (node, presence) in &nodes.present {
-            let side = &mut sides[usize::from(presence.is_canary)];
-            let has_stayed = self.has_stayed(node, presence);
-            side.present += 1;
-            side.seats += usize::from(has_stayed);
-            side.steady += usize::from(has_stayed || has_soaked(presence));
-        }
-        for (node, left) in &self.left {
-            sides[usize::from(left.is_canary)].seats += usize::from(left.has_seat);
-            let is_back = nodes.present.get(node).is_some_and(has_soaked);
-            if left.is_canary && !is_back && lost.len() < MAX_NAMED {
-                lost.insert(node.clone());
+        if !self.has_counted {
+            self.has_counted = true;
+            let oldest = nodes.present.values().map(|presence| presence.opened).min();
+            if oldest.is_some_and(|opened| now.saturating_sub(opened) < SETTLED) {
+                self.start_gathering(now);
             }
         }
-        let [mut others, mut canaries] = sides;
-        [others.relapses, canaries.relapses] = self.relapses;
-        Turnover {
-            canaries,
-            others,
-            lost,
+        self.note_ended(nodes);
+
+        let mut turnover = Turnover::default();
+        turnover.canaries.relapses = self.canary_relapses;
+        turnover.others.relapses = self.other_relapses;
+        for (node, presence) in &nodes.present {
+            let count = turnover.count_of(presence.is_canary);
+            count.present += 1;
+            if self.has_stayed(node, presence) {
+                count.seats += 1;
+                count.steady += 1;
+            } else if presence.has_soaked(soak, now) {
+                // A successor brings no seat of its own, but fills that of a node that has left.
+                count.steady += 1;
+            }
         }
+        for (node, left) in &self.left {
+            if left.has_seat {
+                turnover.count_of(left.is_canary).seats += 1;
+            }
+            let is_back = nodes
+                .present
+                .get(node)
+                .is_some_and(|presence| presence.has_soaked(soak, now));
+            if left.is_canary && !is_back && turnover.lost.len() < MAX_NAMED {
+                turnover.lost.insert(node.clone());
+            }
+        }
+        turnover
     }
 
     /// Gives seats to the first canaries if no replica has any.
     pub(super) fn gather(&mut self, total: &Turnover, now: Duration) {
         if total.canaries.seats == 0 && total.canaries.present > 0 && !self.is_gathered {
-            self.began = now + GATHERING;
-            self.is_gathered = true;
+            self.start_gathering(now);
         }
     }
 
-    /// A node that has started during the step, and so may have replaced a canary.
-    pub(super) fn newcomer<'a>(&self, nodes: &'a Attendance) -> Option<&'a String> {
-        let is_new = |(node, presence): &(&String, &Presence)| {
-            !presence.is_canary && presence.opened > self.began && !self.left.contains_key(*node)
-        };
-        nodes
-            .present
-            .iter()
-            .filter(is_new)
-            .map(|(node, _)| node)
-            .min()
+    /// A node that has started during the step, and so may have replaced a canary. Of several, the one with the least id.
+    pub(super) fn newcomer<'a>(&self, nodes: &'a Attendance) -> Option<&'a str> {
+        let mut newcomers = Vec::new();
+        for (node, presence) in &nodes.present {
+            let is_new = presence.opened > self.began && !self.left.contains_key(node);
+            if is_new && !presence.is_canary {
+                newcomers.push(node.as_str());
+            }
+        }
+        newcomers.into_iter().min()
+    }
+
+    fn start_gathering(&mut self, now: Duration) {
+        self.began = now + GATHERING;
+        self.is_gathered = true;
     }
 
     fn has_stayed(&self, node: &str, presence: &Presence) -> bool {
@@ -155,13 +164,23 @@ impl Seats {
         let mut seen = HashSet::new();
         for (node, presence) in ended {
             // Without ADS, a running proxy closes the stream of each resource that it no longer needs.
-            let oldest = nodes.present.get(node);
-            if oldest.is_some_and(|oldest| oldest.opened <= presence.opened) || !seen.insert(node) {
+            if let Some(oldest) = nodes.present.get(node)
+                && oldest.opened <= presence.opened
+            {
+                continue;
+            }
+            // All streams of a node end together, and only the oldest one counts.
+            if !seen.insert(node) {
                 continue;
             }
             let is_canary = presence.is_canary;
             let has_seat = self.has_stayed(node, presence);
-            self.relapses[usize::from(is_canary)] += usize::from(!has_seat);
+            if !has_seat && is_canary {
+                self.canary_relapses += 1;
+            } else if !has_seat {
+                self.other_relapses += 1;
+            }
+            // The seats cannot grow during the step, but a client can connect with any number of ids.
             if has_seat || self.left.len() < MAX_REMEMBERED {
                 self.left.entry(node.clone()).or_insert(Left {
                     is_canary,
@@ -172,17 +191,26 @@ impl Seats {
     }
 }
 
+impl Presence {
+    fn has_soaked(&self, soak: Duration, now: Duration) -> bool {
+        self.soaks_since
+            .is_some_and(|since| now >= since.saturating_add(soak))
+    }
+}
+
+impl Count {
+    fn add(&mut self, other: Self) {
+        self.seats += other.seats;
+        self.present += other.present;
+        self.steady += other.steady;
+        self.relapses += other.relapses;
+    }
+}
+
 impl Turnover {
     pub(super) fn add(&mut self, other: &Self) {
-        for (sum, count) in [
-            (&mut self.canaries, other.canaries),
-            (&mut self.others, other.others),
-        ] {
-            sum.seats += count.seats;
-            sum.present += count.present;
-            sum.steady += count.steady;
-            sum.relapses += count.relapses;
-        }
+        self.canaries.add(other.canaries);
+        self.others.add(other.others);
         self.lost.extend(other.lost.iter().cloned());
     }
 
@@ -190,9 +218,11 @@ impl Turnover {
     pub(super) fn include(&mut self, original: Self, nodes: &Attendance) {
         self.canaries.seats = self.canaries.seats.max(original.canaries.seats);
         self.others.seats = self.others.seats.max(original.others.seats);
-        let lost = original.lost.into_iter();
-        self.lost
-            .extend(lost.filter(|node| !nodes.present.contains_key(node)));
+        for node in original.lost {
+            if !nodes.present.contains_key(&node) {
+                self.lost.insert(node);
+            }
+        }
     }
 
     /// The canaries that have no soaked successor, unless the turnover of the other nodes explains their number. `has_others` is set
@@ -201,10 +231,14 @@ impl Turnover {
         let own = self.canaries;
         let others = self.others;
         // If no node keeps a stream for the soak time, the streams have a maximum age.
-        let is_all_new =
+        let have_maximum_age =
             others.steady == 0 && others.seats >= 3 && others.present > others.seats / 2;
-        let there = if is_all_new { own.present } else { own.steady };
-        let missing = own.seats.saturating_sub(there);
+        let filled = if have_maximum_age {
+            own.present
+        } else {
+            own.steady
+        };
+        let missing = own.seats.saturating_sub(filled);
         let tolerated = if has_others || others.seats > 0 {
             self.usual_loss().max(own.seats / 50)
         } else {
@@ -233,7 +267,9 @@ impl Turnover {
 
     pub(super) fn is_flapping(&self) -> bool {
         let own = self.canaries;
-        self.others.seats > 0 && own.relapses >= (own.seats / 2).max(3) && self.relapses_exceed(3)
+        let are_many = own.relapses >= usize::max(own.seats / 2, 3);
+        // Without other nodes, a fault of the network would look the same.
+        self.others.seats > 0 && are_many && self.relapses_exceed(3)
     }
 
     pub(super) fn has_lost(&self, node: &str) -> bool {
@@ -246,9 +282,19 @@ impl Turnover {
             return "(ids unknown, because their server stopped or restarted)".to_owned();
         }
         let named = self.lost.iter().take(MAX_NAMED);
-        Vec::from_iter(named.map(|node| format!("{node:?}"))).join(", ")
+        let quoted: Vec<_> = named.map(|node| format!("{node:?}")).collect();
+        quoted.join(", ")
     }
 
+    fn count_of(&mut self, is_canary: bool) -> &mut Count {
+        if is_canary {
+            &mut self.canaries
+        } else {
+            &mut self.others
+        }
+    }
+
+    /// Whether the canaries have more than `factor` times as many relapses per seat as the other nodes.
     fn relapses_exceed(&self, factor: usize) -> bool {
         let own = self.canaries;
         let others = self.others;
@@ -264,8 +310,42 @@ impl Turnover {
         let sample = others.seats as f64 + 2.0;
         let rate = others.seats.saturating_sub(others.steady) as f64 / sample;
         let mean = seats as f64 * rate;
-        let chance = 3.0 * (mean * (1.0 - rate) * (1.0 + seats as f64 / sample)).sqrt();
-        let most = if seats >= LARGE { seats / 2 } else { 0 };
-        (mean as usize).max(most.min((mean + chance) as usize))
+        let expected = mean as usize;
+        if seats < LARGE {
+            return expected;
+        }
+        // Three standard deviations of the loss, whose rate is itself only estimated from the sample.
+        let variance = mean * (1.0 - rate) * (1.0 + seats as f64 / sample);
+        let by_chance = (mean + 3.0 * variance.sqrt()) as usize;
+        // Chance alone excuses at most half of the canaries.
+        expected.max(by_chance.min(seats / 2))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_newer_change_inherits_the_seats_without_the_relapses() {
+        let now = Duration::from_secs(20);
+        let mut seats = Seats::new(Duration::from_secs(10));
+        let mut nodes = Attendance::default();
+        for (node, opened) in [("first", 0), ("successor", 15)] {
+            let presence = Presence {
+                is_canary: true,
+                opened: Duration::from_secs(opened),
+                soaks_since: None,
+            };
+            nodes.ended.push((node.to_owned(), presence));
+        }
+        let before = seats.count(&nodes, Duration::ZERO, now).canaries;
+        assert_eq!((before.seats, before.relapses), (1, 1));
+
+        let after = seats
+            .inherited()
+            .count(&Attendance::default(), Duration::ZERO, now)
+            .canaries;
+        assert_eq!((after.seats, after.relapses), (1, 0));
     }
 }

@@ -12,4 +12,4 @@ pub(crate) use self::archives::{ArchiveStore, Receipt, Removal, Save};
 pub use self::disk::DiskStore;
 pub use self::interface::{DecisionStore, StoreError, StoreFuture};
 pub use self::memory::MemoryStore;
-pub(crate) use self::records::{Claim, Found, Record, Records, Upload};
+pub(crate) use self::records::{Found, Need, Record, Records, Upload};

@@ -52,8 +52,8 @@ pub(crate) struct Record {
 
 /// The need of a group for a record. Clients can choose their groups, so the store only gets new records up to a limit.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Claim {
-    /// The group works without one. The records of former nodes therefore leave room for the other claims.
+pub(crate) enum Need {
+    /// The group works without one. The records of former nodes therefore leave room for the groups that need one.
     Optional = 5_000,
     /// The group has its own rollout or quorum. Earlier releases wrote up to half of this number.
     Own = 20_000,
@@ -147,8 +147,8 @@ impl Records {
             .unwrap_or(Ok(()))
     }
 
-    pub(crate) fn has_room(&self, claim: Claim) -> bool {
-        self.count.load(Ordering::Relaxed) < claim as usize
+    pub(crate) fn has_room(&self, need: Need) -> bool {
+        self.count.load(Ordering::Relaxed) < need as usize
     }
 
     /// The revision of the store, and those of the keys with a prefix.

@@ -10,7 +10,7 @@ use portolan_testkit::fixture;
 use crate::bed::with;
 use crate::disk::on_disk;
 use crate::mesh::{BAD, Mesh, common, in_steps, own, plan};
-use crate::remote::Link;
+use crate::remote::{Link, Remote};
 
 #[tokio::test(start_paused = true)]
 async fn a_step_takes_its_share_from_the_nodes_of_all_groups_and_replicas() {
@@ -403,5 +403,93 @@ async fn a_group_with_a_record_is_rolled_back_alone_unless_its_node_on_another_r
                 !second_acks
             );
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_step_does_not_pass_while_further_groups_are_about_to_join() {
+    let first = Step::label("canary", "true").with_soak_time(Duration::ZERO);
+    let plan = RolloutPlan::new([first]);
+    let mut mesh = Mesh::start(move |_| Steering::builder().with_rollout(plan.clone()), 0).await;
+    for number in 0..40 {
+        mesh.add(&format!("g{number}"), 0);
+    }
+    mesh.run(2).await;
+    // The groups follow each other so closely that they join in portions, 2 s apart. The step itself needs only 1 s.
+    let pause = Duration::from_millis(100);
+    for number in 0..40 {
+        let group = format!("g{number}");
+        let _ = mesh.replicas[0].set(&group, own(&group, 2));
+        tokio::time::sleep(pause).await;
+        for node in &mut mesh.nodes {
+            node.envoy.advance(pause);
+        }
+    }
+    assert_eq!(mesh.revisions(), format!("222{}", "1".repeat(37)));
+    mesh.run(10).await;
+    assert_eq!(mesh.revisions(), "2".repeat(40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_rollout_ends_when_its_last_group_returns_to_the_earlier_model() {
+    let mut mesh = Mesh::start(in_steps, 0).await;
+    for number in 0..12 {
+        mesh.add(&format!("g{number}"), 0);
+    }
+    mesh.run(2).await;
+    mesh.publish(|group| own(group, 2));
+    mesh.run(3).await;
+    let id = mesh.steering(0).fleet_status().rollouts[0].id;
+    mesh.publish(|group| own(group, 1));
+    mesh.run(3).await;
+    let cancelled = mesh.steering(0).cancel_shared_rollout(id).await;
+    assert!(
+        matches!(cancelled, Err(SteeringError::NoRollout)),
+        "{cancelled:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_replica_restores_the_decisions_of_the_fleet_that_the_store_has_lost() {
+    let mut mesh = Mesh::start(in_steps, 12).await;
+    mesh.publish(|group| own(group, BAD));
+    mesh.run(5).await;
+    mesh.store.wipe();
+    // The command makes the replica exchange its state with the store.
+    let failed = mesh.steering(0).fleet_status().rollouts[0].id;
+    mesh.steering(0).release_fleet().await.unwrap();
+    mesh.restart(1);
+    mesh.run(1).await;
+    let events = mesh.steering(1).fleet_status().events;
+    let failure = format!("shared rollout {failed} failed");
+    assert!(
+        events.iter().any(|event| event.text.starts_with(&failure)),
+        "{events:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_gets_the_change_of_a_failed_rollout_only_if_another_group_serves_it() {
+    for (served_elsewhere, expected) in [(1, '-'), (2, '2')] {
+        let plan = plan().with_health_check(|_| async { Err("slow".to_owned()) });
+        let settings = move |_| Steering::builder().with_rollout(plan.clone());
+        let translator = move |revision| {
+            move |group: &str| {
+                own(
+                    group,
+                    if group == "g10" {
+                        served_elsewhere
+                    } else {
+                        revision
+                    },
+                )
+            }
+        };
+        let mut mesh = Mesh::resume(Remote::default(), settings, translator(1), 12).await;
+        mesh.publish(translator(2));
+        mesh.run(5).await;
+        mesh.add("new", 0);
+        mesh.run(2).await;
+        assert_eq!(mesh.revisions().pop(), Some(expected));
     }
 }

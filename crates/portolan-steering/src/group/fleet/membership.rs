@@ -11,7 +11,7 @@ use crate::configuration::ConfigId;
 use crate::fleet::{Fleet, View};
 use crate::group::state::GroupState;
 use crate::settings::Sharing;
-use crate::store::Claim;
+use crate::store::Need;
 
 /// Up to this many groups that share their rollouts have records, and therefore their earlier configurations in the store.
 const FEW: usize = 4;
@@ -94,11 +94,11 @@ impl Membership {
         let has_decided = state.decisions().decided().is_some();
         if judges_alone || is_large || (never_shares && has_decided) {
             // No other replica could derive these decisions from the fleet.
-            return records.has_room(Claim::Own);
+            return records.has_room(Need::Own);
         }
         // The group works without a record. With one, a replica without a disk can serve its earlier configurations.
         let is_one_of_few = state.fleet.sharing_groups.load(Ordering::Relaxed) <= FEW;
-        (never_shares || is_one_of_few) && records.has_room(Claim::Optional)
+        (never_shares || is_one_of_few) && records.has_room(Need::Optional)
     }
 
     pub(crate) fn set_judged_alone(&mut self, target: Option<ConfigId>) {

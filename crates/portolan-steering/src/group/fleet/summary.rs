@@ -6,7 +6,7 @@ use crate::fleet::VoteSubject;
 use crate::fleet::order::Order;
 
 /// A group as a pass of the fleet sees it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct GroupSummary {
     /// The configuration that needs the verdict of a cohort.
     pub(crate) config: Option<ConfigId>,

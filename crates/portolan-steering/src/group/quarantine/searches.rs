@@ -97,7 +97,7 @@ fn start_search(state: &mut GroupState, arrivals: &mut Arrivals, id: u64, now: D
     }
     let probing = plan_search(state, stream, &assigned, answer, url, now);
     let stream = &mut state.streams[id];
-    // This also holds if no search is possible, so that later passes do not plan it again.
+    // This also applies if no search is possible, so that later passes do not plan it again.
     stream.searched = Some(assigned.content);
     let Some(probing) = probing else {
         return false;

@@ -17,7 +17,7 @@ use crate::fleet::{Fleet, Resolver};
 use crate::quarantine::QuarantineChange;
 use crate::rollout::RolloutChange;
 use crate::settings::Settings;
-use crate::store::Claim;
+use crate::store::Need;
 
 #[derive(Debug)]
 pub(crate) struct GroupState {
@@ -166,7 +166,7 @@ impl GroupState {
         }
         // The replicas agree on the steps through the record of the group.
         let has_record = !self.archive.ledger.is_local();
-        has_record || self.fleet.stores.records.has_room(Claim::Own)
+        has_record || self.fleet.stores.records.has_room(Need::Own)
     }
 
     /// Adds a decision to the ledger. The driver takes it to the store.

@@ -1,0 +1,197 @@
+//! The memory of a judge about the current step: its times, its health check, and the sum of the rolls.
+//!
+//! Say the canaries ACK at 2 s, and the soak time is 12 s. The health check runs at 2 s, 7 s and 12 s, and a last time at 14 s. Only a
+//! call that started at the end of the soak time or later completes it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::check::CheckCall;
+use super::plan::RolloutPlan;
+use super::state::{Roll, Rollout};
+use super::turnover::{Attendance, Seats, Turnover};
+
+/// The time that the other replicas have for their first report.
+pub(super) const FIRST_REPORTS: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The soak time lasts this much longer than the wait for a successor, so that the last health check includes the successor.
+const LAST_CHECK: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct StepState {
+    pub(super) number: usize,
+    /// The start of the timeout. It moves while the step pauses.
+    pub(super) began: Duration,
+    /// Set when the canaries have ACKed.
+    pub(super) soak_end: Option<Duration>,
+    /// The last health check.
+    pub(super) check: Option<CheckCall>,
+    pub(super) seats: Seats,
+    /// The time from which the roll of this replica is [original](Roll::is_original). `None` if it came later than the others.
+    original_from: Option<Duration>,
+    /// The last roll of each other replica. An earlier release removes them from the record whenever it writes.
+    rolls: BTreeMap<u64, Roll>,
+    /// The sum of the rolls of the live replicas, and whether each of them has one.
+    pub(super) roll: Roll,
+    pub(super) is_roll_complete: bool,
+    /// The turnover of `roll`, with the seats of stopped replicas.
+    pub(super) turnover: Turnover,
+    /// The lost canaries for whose successors the step waits.
+    pub(super) missing: usize,
+    /// Whether all of them have had a successor. It can start late, so the step gets a second soak time.
+    pub(super) had_successors: bool,
+}
+
+impl StepState {
+    pub(super) fn new(rollout: &Rollout, seats: Seats, now: Duration) -> Self {
+        let mut original_from = Some(now + FIRST_REPORTS);
+        for (_, report) in &rollout.reports {
+            if report.is_original_in(rollout.step) {
+                // The step began without this replica, whose nodes may have had their seats on another one.
+                original_from = None;
+            }
+        }
+        Self {
+            number: rollout.step,
+            began: now,
+            original_from,
+            seats,
+            ..Self::default()
+        }
+    }
+
+    /// Takes a pause of the process out of the times.
+    pub(super) fn skip(&mut self, pause: Duration) {
+        self.began += pause;
+        if let Some(end) = &mut self.soak_end {
+            *end = end.saturating_add(pause);
+        }
+        // The pause can have caused a timeout within the health check, so the check runs again.
+        self.check = None;
+    }
+
+    /// Starts the soak time, or extends it while canaries are missing.
+    pub(super) fn soak(&mut self, soak_time: Duration, now: Duration) {
+        let mut end = self.soak_end.unwrap_or(now.saturating_add(soak_time));
+        if self.waits_for_successors(soak_time) {
+            end = end.max(now + LAST_CHECK);
+        }
+        self.soak_end = Some(end);
+    }
+
+    /// A step without a soak time does not watch its canaries.
+    pub(super) fn waits_for_successors(&self, soak_time: Duration) -> bool {
+        self.missing > 0 && !soak_time.is_zero()
+    }
+
+    pub(super) fn has_soaked(&self, plan: &RolloutPlan, now: Duration) -> bool {
+        let Some(end) = self.soak_end else {
+            return false;
+        };
+        if plan.health_check.is_none() {
+            return now >= end;
+        }
+        match &self.check {
+            Some(check) => check.has_passed() && check.started >= end,
+            None => false,
+        }
+    }
+
+    pub(super) fn is_check_due(&self, now: Duration) -> bool {
+        let Some(end) = self.soak_end else {
+            return false;
+        };
+        let Some(last) = &self.check else {
+            return true;
+        };
+        // A call that runs or has failed is not repeated, and the one at the end of the soak time is the last.
+        if !last.has_passed() || last.started >= end {
+            return false;
+        }
+        now >= end.min(last.started + CHECK_INTERVAL)
+    }
+
+    pub(super) fn forget_void_check(&mut self, nodes: &Attendance, now: Duration) {
+        if let Some(check) = &mut self.check {
+            check.note_attendance(nodes, now);
+            if check.is_void(now) {
+                self.check = None;
+            }
+        }
+    }
+
+    /// Completes the roll of this replica, and starts the sum with it.
+    pub(super) fn call_roll(
+        &mut self,
+        own: &mut Roll,
+        nodes: &Attendance,
+        soak_time: Duration,
+        now: Duration,
+    ) {
+        own.turnover = self.seats.count(nodes, soak_time, now);
+        own.is_original = self.original_from.is_some_and(|from| now >= from);
+        self.roll = own.clone();
+        self.is_roll_complete = true;
+    }
+
+    pub(super) fn remember_rolls(&mut self, rollout: &Rollout, own_replica: u64) {
+        for (replica, report) in &rollout.reports {
+            if *replica != own_replica
+                && let Some(roll) = report.roll_in(rollout.step)
+            {
+                self.rolls.insert(*replica, roll.clone());
+            }
+        }
+    }
+
+    /// Forgets the rolls of the replicas whose heartbeat the judge does not know.
+    pub(super) fn retain_rolls<T>(&mut self, heartbeats: &BTreeMap<u64, T>) {
+        self.rolls
+            .retain(|replica, _| heartbeats.contains_key(replica));
+    }
+
+    /// Adds the roll of a live replica to the sum.
+    pub(super) fn add_roll(&mut self, replica: u64) {
+        let Some(roll) = self.rolls.get(&replica) else {
+            self.is_roll_complete = false;
+            return;
+        };
+        self.roll.turnover.add(&roll.turnover);
+        self.roll.labelled += roll.labelled;
+        self.roll.labelled_nacks += roll.labelled_nacks;
+    }
+
+    /// Must run after all rolls were added. `has_others` is set if some nodes are no canaries.
+    pub(super) fn count_missing(
+        &mut self,
+        own: &Turnover,
+        nodes: &Attendance,
+        has_others: bool,
+        now: Duration,
+    ) {
+        self.turnover.clone_from(&self.roll.turnover);
+        // Without all rolls, the nodes of a stopped replica may have moved to an earlier release, which does not count them.
+        if self.is_roll_complete {
+            self.turnover.include(self.original_turnover(own), nodes);
+        }
+        self.seats.gather(&self.turnover, now);
+        self.missing = self.turnover.missing(has_others);
+        if self.missing > 0 && self.turnover.has_successors(has_others) {
+            self.had_successors = true;
+        }
+    }
+
+    /// The sum of the replicas that began the step, even if they have stopped.
+    fn original_turnover(&self, own: &Turnover) -> Turnover {
+        let mut sum = Turnover::default();
+        if self.original_from.is_some() {
+            sum.add(own);
+        }
+        for roll in self.rolls.values() {
+            if roll.is_original {
+                sum.add(&roll.turnover);
+            }
+        }
+        sum
+    }
+}
