@@ -1,7 +1,6 @@
 //! Follows the ACKs and NACKs of each stream, and answers two questions from them.
 //!
-//! A stream has *settled* on a publication when it has no response left to send for it, and its client has ACKed or NACKed all of
-//! them. A *record* is the session's list of the differences between a client and a publication, at one moment.
+//! `docs/internals/terms.md` defines *settled*, *record* and *member*.
 //!
 //! | question | caller | needs |
 //! |---|---|---|
@@ -9,7 +8,7 @@
 //! | How many nodes have ACKed the result of this part? | [`Publisher::part_status`](crate::Publisher::part_status) | also records |
 //!
 //! A *part* is one function of a tracked translator. Its *result* has the resources that it adds, and a *value* that other parts put
-//! into their resources. A *member* or *named piece* is a virtual host or filter chain that a part has named. A client *rejects* a
+//! into their resources. A *named piece* is a member that a part has named. A client *rejects* a
 //! resource for as long as its NACK of that resource applies.
 //!
 //! # Example
@@ -27,13 +26,10 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `group_map.rs`, `group.rs`, `streams.rs` | lock a group, and pass each event to its stream and its waits |
+//! | `group.rs`, `streams.rs` | lock a group, and pass each event to its stream and its waits |
 //! | `progress.rs` | the settlement of a stream, extended by the publications that do not affect it |
-//! | `wait.rs`, `group_waits.rs` | a wait across groups, and its state in one group |
-//! | `scope.rs`, `outcome.rs`, `latest_nacks.rs` | the input and the result of a wait |
-//! | `subject.rs`, `reply.rs` | the result of a part, and the reply of one stream to it |
-//! | `answers.rs`, `answered.rs`, `rejected.rs` | the history of a stream's records, from which a reply follows |
-//! | `nacks.rs` | the fallback for a source without records |
+//! | `wait/` | the first question: a wait across groups, its state in one group, its input and its result |
+//! | `reply/` | the second question: the result of a part, the history of a stream's records, and the reply that follows from both |
 //! | `departures.rs` | the nodes that have disconnected lately |
 
 mod departures;

@@ -9,7 +9,7 @@ use portolan_core::{GroupKey, LogLimit, SnapshotBuilder};
 use tokio::sync::watch;
 
 use super::assembly::Assembly;
-use super::assembly::members::Member;
+use super::assembly::inclusions::Inclusion;
 use super::assembly::piece_log::PieceLog;
 use super::graph::{Function, Graph};
 use super::status::part_state::Stage;
@@ -192,7 +192,7 @@ impl<G: GroupKey> Groups<G> {
             if watch.cover() == Cover::Includes {
                 // The status of a host covers its backends, so it changes with theirs.
                 let ids = touched.iter().map(|part| part.id());
-                for above in assembly.members().reachable(ids, Member::users) {
+                for above in assembly.inclusions().reachable(ids, Inclusion::users) {
                     parts.push(&above.run.part);
                 }
             }

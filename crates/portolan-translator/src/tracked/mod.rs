@@ -14,24 +14,26 @@
 //
 // 1. `graph` compares the models, and marks the runs of both hosts as outdated, because they have read the changed keys. `groups`
 //    reports that `edge` has these parts. No function of the user has run so far.
-// 2. The job of `edge` takes the group's `assembly`, and updates its `members`. Both hosts run, then `routes`, because their values have
+// 2. The job of `edge` takes the group's `assembly`, and updates its `inclusions`. Both hosts run, then `routes`, because their values have
 //    changed, and the new cluster, which fails. The old cluster of `shop` leaves the group. The function of the group does not run.
 // 3. `contents` replaces the resources of these parts. Its snapshot has a host `shop` that refers to a missing cluster.
 // 4. `isolation` starts a `hold_search`, which holds the virtual host `shop`. The snapshot to publish has the published version of
 //    `shop` with its old cluster, and the new version of `mail`. If the checks deny a piece of it, this step repeats.
 // 5. After the publication, each changed part gets a `part_state`: the new cluster has failed, `host shop` and `routes` wait, and
-//    `host mail` is published. `status_sources` adds the answers of the nodes.
+//    `host mail` is published. `status` adds the answers of the nodes.
 //
 // # Words
 //
+// `docs/internals/terms.md` defines *piece* and *member*.
+//
 // - A *run* is the immutable result of one call of a part's function. It is valid for a range of revisions, so jobs for different
 //   models work at the same time, and no lock is held while a function runs.
-// - A *member* is a part in one group. (In `Piece::member`, the word means a virtual host or a filter chain.)
-// - A *use* is a call that includes a part or reads its value. The *users* of a member are the members with such a call. Elsewhere,
+// - An *inclusion* is a part in one group.
+// - A *use* is a call that includes a part or reads its value. The *users* of an inclusion are the inclusions with such a call. Elsewhere,
 //   "the user" is the author of the translator.
 // - A *job* translates and publishes one model for one group. Each *round* of a job builds a snapshot, and runs the checks on it.
 // - A *deciding* resource, such as a listener or a route configuration, handles a request before the request reaches a cluster.
-// - A *piece* is a resource, a virtual host or a filter chain. A *held* piece keeps its published version, or is left out.
+// - A *held* piece keeps its published version, or is left out.
 // - A *seed* is a piece that is held for a cause of its own, or as a sibling. Other changed pieces *wait* with it: they are held too.
 // - A *borrowed* resource is the last good version from a failed or denied part, in a group that has published no version of it.
 // - An *adder* is a part that adds a resource. An *owner* is a part that names a virtual host or a filter chain.
@@ -39,20 +41,15 @@
 //
 // # Files
 //
-// The public API: `translator`, `tables`, `part`, `reader`, `edit`, `error`, `status` (computed in `status_sources`) and `watch`.
-//
-// Shared by all groups. Apart from the last good run behind a failed one, the runs depend only on the model:
-//
-// - `rows` stores a table, and finds the changed keys. `reads` maps keys back to the runs that have read them.
-// - `graph` has the parts and the newest model. `evaluation` finds or makes a `run`. `type_set` summarizes resource types.
-// - `groups` keeps the assemblies between jobs, and passes `touched_keys` to the watches.
-//
-// For each group, with the rest of the history:
-//
-// - `assembly` is the interface for the publish loop. It consists of `group_parts` and `isolation`.
-// - `group_parts` has the `members`, their resources (`contents`), the `unpublished` ones among them, and the `piece_log` for NACKs.
-// - `isolation` has the `denials` of the checks, the pieces `inherited` from a store, and the `holds`, which outlast `unrelated` edits.
-// - `hold_search` finds the holds, with `siblings` and `private_keys`. `blame` finds the parts of the held pieces.
+// | place | subject |
+// |---|---|
+// | `translator`, `part`, `reader` | the API with which a user writes functions |
+// | `tables/` | the model, its edits, and the keys in which two models differ |
+// | `graph/` | the runs, which all groups share. Apart from the last good run behind a failed one, they depend only on the model |
+// | `groups` | keeps the graph, and the assembly of each group between its jobs |
+// | `assembly/` | the parts and resources of one group; the interface for the publish loop |
+// | `isolation/` | the pieces that one group holds because of failures, and the parts that wait for them |
+// | `status/` | the status of a part, and the watch on it |
 
 mod assembly;
 mod graph;

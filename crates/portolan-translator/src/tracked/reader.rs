@@ -18,12 +18,12 @@ use super::{Key, Part, PartError, Table};
 /// of a call changes.
 pub struct Reader {
     evaluation: Rc<Evaluation>,
-    record: RefCell<Record>,
+    trace: RefCell<Trace>,
 }
 
 /// The calls of one function.
 #[derive(Default)]
-pub(crate) struct Record {
+pub(crate) struct Trace {
     pub(crate) reads: Reads,
     pub(crate) uses: Vec<Use>,
     pub(crate) names: Vec<Key>,
@@ -62,7 +62,7 @@ impl Reader {
     where
         V: PartialEq + Send + Sync + 'static,
     {
-        self.record(table.id(), Scope::Entries, prefix.into());
+        self.note_read(table.id(), Scope::Entries, prefix.into());
         self.evaluation.tables.entries(table, prefix)
     }
 
@@ -76,7 +76,7 @@ impl Reader {
     where
         V: PartialEq + Send + Sync + 'static,
     {
-        self.record(table.id(), Scope::Keys, prefix.into());
+        self.note_read(table.id(), Scope::Keys, prefix.into());
         let entries = self.evaluation.tables.entries(table, prefix);
         entries.map(|(key, _)| key)
     }
@@ -94,7 +94,7 @@ impl Reader {
         T: PartialEq + Send + Sync + 'static,
     {
         let part = self.evaluation.graph.instance(part, key);
-        self.record.borrow_mut().uses.push(Use { part, seen: None });
+        self.trace.borrow_mut().uses.push(Use { part, seen: None });
     }
 
     /// [Includes](Self::include) a part, and returns a clone of its value. The caller runs again if the value or the error
@@ -158,18 +158,18 @@ impl Reader {
     /// Call it before the part can fail. After a restart with a store, a host that has lost its
     /// [last good result](Self::include_last_good) then keeps its stored version, and the other hosts are published.
     pub fn name_virtual_host(&self, name: &str) {
-        self.record.borrow_mut().names.push((ROUTE, name.into()));
+        self.trace.borrow_mut().names.push((ROUTE, name.into()));
     }
 
     /// Like [`name_virtual_host`](Self::name_virtual_host), for the filter chain of a listener that has this `name`.
     pub fn name_filter_chain(&self, name: &str) {
-        self.record.borrow_mut().names.push((LISTENER, name.into()));
+        self.trace.borrow_mut().names.push((LISTENER, name.into()));
     }
 
     pub(super) fn new(evaluation: Rc<Evaluation>) -> Self {
         Self {
             evaluation,
-            record: RefCell::default(),
+            trace: RefCell::default(),
         }
     }
 
@@ -188,23 +188,23 @@ impl Reader {
             Some(good) if self.has_objects_of(good) => good,
             // The part has succeeded, or it has failed and has no last good run.
             _ => {
-                self.record.borrow_mut().lacks_last_good = run.error().is_some();
+                self.trace.borrow_mut().lacks_last_good = run.error().is_some();
                 return run.value();
             }
         };
         for resource in &good.resources {
             out.put_entry(resource.clone());
         }
-        let mut record = self.record.borrow_mut();
+        let mut trace = self.trace.borrow_mut();
         // The repeated resources need the parts that the good run included. Their values are not read, because the result is fixed.
         for used in &good.uses {
             if used.includes() {
                 let part = Arc::clone(&used.part);
-                record.uses.push(Use { part, seen: None });
+                trace.uses.push(Use { part, seen: None });
             }
         }
-        record.names = good.names.to_vec();
-        record.fallback_cause = run.error().cloned();
+        trace.names = good.names.to_vec();
+        trace.fallback_cause = run.error().cloned();
         good.value()
     }
 
@@ -214,31 +214,31 @@ impl Reader {
         objects.all(|(table, key)| self.row(table, Scope::Presence, key).is_some())
     }
 
-    pub(super) fn into_record(self) -> Record {
-        let mut record = self.record.into_inner();
-        record.reads.compact();
-        record
+    pub(super) fn into_trace(self) -> Trace {
+        let mut trace = self.trace.into_inner();
+        trace.reads.compact();
+        trace
     }
 
     fn read_value(&self, part: Arc<Instance>) -> Result<Arc<Run>, PartError> {
         let run = self.evaluation.value_of(&part)?;
         let seen = Some(Arc::clone(&run.outcome));
-        self.record.borrow_mut().uses.push(Use { part, seen });
+        self.trace.borrow_mut().uses.push(Use { part, seen });
         Ok(run)
     }
 
     fn row(&self, table: TableId, scope: Scope, key: &str) -> Option<&Row> {
         let row = self.evaluation.tables.rows(table).get(key);
         match row {
-            Some(row) => self.record(table, scope, Arc::clone(&row.key)),
+            Some(row) => self.note_read(table, scope, Arc::clone(&row.key)),
             // A missing key has no value, so only its addition changes the result.
-            None => self.record(table, Scope::Presence, key.into()),
+            None => self.note_read(table, Scope::Presence, key.into()),
         }
         row
     }
 
-    fn record(&self, table: TableId, scope: Scope, key: Arc<str>) {
-        self.record.borrow_mut().reads.add(table, scope, key);
+    fn note_read(&self, table: TableId, scope: Scope, key: Arc<str>) {
+        self.trace.borrow_mut().reads.add(table, scope, key);
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct StreamState {
     progress: Progress,
     /// From the records of the session. `None` while the settlement contains everything, and if the source passes no records on.
     answers: Option<Box<Answers>>,
-    /// The fallback without records. With records, it still provides the ACKed types, and shows whether any NACK is known.
+    /// For a source without records. With records, it still provides the ACKed types, and shows whether any NACK is known.
     nacks: Nacks,
 }
 

@@ -1,4 +1,4 @@
-//! The fallback for a source that reports only responses and settlements, and passes no [record](super::records) on.
+//! The NACKs of a stream, for a source that reports only responses and settlements, and passes no [record](super::records) on.
 //!
 //! Say a stream has settled on publication 4, and then NACKs routes of 6. That concerns each part whose value in a route configuration
 //! has changed in 5 or 6. If the message lists resources, it concerns only the parts in these.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portolan_core::{Name, Pool, Snapshot, TypeUrl};
 
 use super::contents::Contents;
-use super::members::{Member, Members};
+use super::inclusions::{Inclusion, Inclusions};
 use super::piece_log::PieceLog;
 use super::unpublished::UnpublishedParts;
 use crate::tracked::graph::run::Run;
@@ -17,7 +17,7 @@ use crate::tracked::{Key, PartError, key_of};
 pub(crate) struct GroupParts {
     /// The function of the group.
     pub(crate) root: Arc<Instance>,
-    pub(crate) members: Members,
+    pub(crate) inclusions: Inclusions,
     pub(crate) contents: Contents,
     pub(crate) unpublished: UnpublishedParts,
     pub(crate) log: Arc<PieceLog>,
@@ -27,7 +27,7 @@ impl GroupParts {
     pub(crate) fn new(root: Arc<Instance>, pool: &Arc<Pool>) -> Self {
         Self {
             root,
-            members: Members::default(),
+            inclusions: Inclusions::default(),
             contents: Contents::new(pool),
             unpublished: UnpublishedParts::default(),
             log: Arc::default(),
@@ -40,7 +40,7 @@ impl GroupParts {
     }
 
     pub(crate) fn root_run(&self) -> Option<&Arc<Run>> {
-        Some(&self.members.get(self.root.id())?.run)
+        Some(&self.inclusions.get(self.root.id())?.run)
     }
 
     /// The error of the group's own function.
@@ -48,19 +48,19 @@ impl GroupParts {
         self.root_run()?.error()
     }
 
-    /// The parts that add these resources, sorted by resource. Costs a comparison for each member.
+    /// The parts that add these resources, sorted by resource. Costs a comparison for each inclusion.
     pub(crate) fn adders<'k>(
         &self,
         keys: impl IntoIterator<Item = &'k Key>,
-    ) -> Vec<(Key, &Member)> {
+    ) -> Vec<(Key, &Inclusion)> {
         let keys = HashSet::<_, foldhash::fast::RandomState>::from_iter(keys);
         if keys.is_empty() {
             return Vec::new();
         }
         let types = Types::of_all(keys.iter().map(|(url, _)| url));
         let mut adders = Vec::new();
-        for member in self.members.iter() {
-            let Some(run) = member.included_run() else {
+        for inclusion in self.inclusions.iter() {
+            let Some(run) = inclusion.included_run() else {
                 continue;
             };
             if !run.types.intersects(types) {
@@ -68,11 +68,11 @@ impl GroupParts {
             }
             for key in run.resources.iter().map(key_of) {
                 if keys.contains(&key) {
-                    adders.push((key, member));
+                    adders.push((key, inclusion));
                 }
             }
         }
-        // The members come from a hash map, and the first adder of a resource supplies the error that others show.
+        // The inclusions come from a hash map, and the first adder of a resource supplies the error that others show.
         adders.sort_by(|(a, first), (b, second)| (a, first.order).cmp(&(b, second.order)));
         adders
     }
@@ -80,28 +80,30 @@ impl GroupParts {
     /// The parts that name the virtual hosts or filter chains in the result of `top`, by these names. `url` selects the kind.
     pub(crate) fn owners<'a>(
         &'a self,
-        top: &'a Member,
+        top: &'a Inclusion,
         url: &TypeUrl,
-    ) -> BTreeMap<Name, Vec<&'a Member>> {
+    ) -> BTreeMap<Name, Vec<&'a Inclusion>> {
         let mut owners = BTreeMap::<_, Vec<_>>::new();
-        let members = &self.members;
-        for member in members.reachable([top.id()], |member| self.values_with_names(member)) {
-            for name in member.run.names_in(url) {
-                owners.entry(name.clone()).or_default().push(member);
+        let inclusions = &self.inclusions;
+        for inclusion in
+            inclusions.reachable([top.id()], |inclusion| self.values_with_names(inclusion))
+        {
+            for name in inclusion.run.names_in(url) {
+                owners.entry(name.clone()).or_default().push(inclusion);
             }
         }
         owners
     }
 
-    /// The parts whose values a member has read, as far as their names can apply to the member's result.
-    fn values_with_names(&self, member: &Member) -> Vec<InstanceId> {
+    /// The parts whose values an inclusion has read, as far as their names can apply to the inclusion's result.
+    fn values_with_names(&self, inclusion: &Inclusion) -> Vec<InstanceId> {
         let mut parts = Vec::new();
         // A repeated last good run has copied its own names. The failed part below it may name other pieces.
-        if !self.log.has_names() || member.run.fallback_cause.is_some() {
+        if !self.log.has_names() || inclusion.run.fallback_cause.is_some() {
             return parts;
         }
-        for (part, seen) in member.run.values() {
-            // A part whose error the member has handled yields no piece.
+        for (part, seen) in inclusion.run.values() {
+            // A part whose error the inclusion has handled yields no piece.
             if seen.0.is_ok() {
                 parts.push(part.id());
             }
@@ -110,9 +112,12 @@ impl GroupParts {
     }
 
     /// The first error among the included parts that a part uses, directly or not.
-    pub(crate) fn failure_below(&self, top: &Member) -> Option<&PartError> {
-        let below = self.members.reachable([top.id()], Member::used).into_iter();
-        let included = below.filter(|member| member.reach.is_included);
-        included.filter_map(|member| member.run.error()).min()
+    pub(crate) fn failure_below(&self, top: &Inclusion) -> Option<&PartError> {
+        let below = self
+            .inclusions
+            .reachable([top.id()], Inclusion::used)
+            .into_iter();
+        let included = below.filter(|inclusion| inclusion.reach.is_included);
+        included.filter_map(|inclusion| inclusion.run.error()).min()
     }
 }

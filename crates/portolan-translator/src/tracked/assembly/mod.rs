@@ -5,7 +5,7 @@
 
 pub(super) mod contents;
 pub(super) mod group_parts;
-pub(super) mod members;
+pub(super) mod inclusions;
 pub(super) mod piece_log;
 pub(super) mod unpublished;
 
@@ -19,7 +19,7 @@ use portolan_core::{Generation, References, Resource, Snapshot};
 use portolan_references::pieces::{Piece, PieceChange, Pieces};
 
 use self::group_parts::GroupParts;
-use self::members::{Member, Members, Membership};
+use self::inclusions::{Inclusion, InclusionState, Inclusions};
 use self::piece_log::PieceLog;
 use super::graph::evaluation::Evaluation;
 use super::graph::run::Run;
@@ -70,8 +70,8 @@ impl Assembly {
     ) -> Result<(), PartError> {
         let parts = &mut self.parts;
         let evaluation = Evaluation::new(&self.graph, tables, revision, &parts.root);
-        let members = &mut parts.members;
-        let former = members.update(&evaluation, &parts.root, &parts.unpublished)?;
+        let inclusions = &mut parts.inclusions;
+        let former = inclusions.update(&evaluation, &parts.root, &parts.unpublished)?;
         for (id, old) in former {
             self.apply_change(id, old.as_ref());
         }
@@ -125,9 +125,9 @@ impl Assembly {
         next: &Snapshot,
         references: &dyn References,
     ) -> bool {
-        let members = &self.parts.members;
+        let inclusions = &self.parts.inclusions;
         self.isolation
-            .keep_inherited(keep, members, previous, next, references)
+            .keep_inherited(keep, inclusions, previous, next, references)
     }
 
     /// Forgets the holds and the findings, because their conditions may have changed.
@@ -165,10 +165,10 @@ impl Assembly {
             return Vec::new();
         };
         let mut handled = BTreeSet::new();
-        for member in self.parts.members.with_errors() {
+        for inclusion in self.parts.inclusions.with_errors() {
             // A part whose caller passes the error on is not included either, but the report has that error among the failures.
-            if let Some(error) = member.run.error()
-                && !member.reach.is_included
+            if let Some(error) = inclusion.run.error()
+                && !inclusion.reach.is_included
                 && !holds.failures.contains(error)
             {
                 handled.insert(error);
@@ -185,7 +185,7 @@ impl Assembly {
             keys.extend(holds.reverted.keys().cloned());
             keys.extend(holds.borrowed.keys().cloned());
         }
-        for (fallback, _) in self.parts.members.fallbacks() {
+        for (fallback, _) in self.parts.inclusions.fallbacks() {
             keys.extend(fallback.run.resources.iter().map(key_of));
         }
         keys.retain(|(url, _)| Types::ENDPOINTS_AND_SECRETS.contains(url));
@@ -220,8 +220,8 @@ impl Assembly {
         &self.parts.log
     }
 
-    pub(in crate::tracked) fn members(&self) -> &Members {
-        &self.parts.members
+    pub(in crate::tracked) fn inclusions(&self) -> &Inclusions {
+        &self.parts.inclusions
     }
 
     /// The parts whose state has changed since the last call.
@@ -230,8 +230,8 @@ impl Assembly {
     }
 
     /// Replaces the resources and the state of a part that an update has visited. `old` is `None` if the part is new in the group.
-    fn apply_change(&mut self, id: InstanceId, old: Option<&Membership>) {
-        let new = self.parts.members.get(id).map(Member::membership);
+    fn apply_change(&mut self, id: InstanceId, old: Option<&InclusionState>) {
+        let new = self.parts.inclusions.get(id).map(Inclusion::state);
         let new = new.as_ref();
         let Some(either) = new.or(old) else {
             // The part joined and left the group within one update.
@@ -240,11 +240,12 @@ impl Assembly {
         let part = &either.run.part;
         let unchanged = Unchanged::between(old, new);
         if !unchanged.value || !unchanged.names {
-            self.isolation.note_new_value(&self.parts.members, id, old);
+            self.isolation
+                .note_new_value(&self.parts.inclusions, id, old);
         }
 
-        let before = old.and_then(Membership::included_run);
-        let after = new.and_then(Membership::included_run);
+        let before = old.and_then(InclusionState::included_run);
+        let after = new.and_then(InclusionState::included_run);
         if !unchanged.result {
             self.replace_resources(before, after);
             self.parts.unpublished.add(part, before);
@@ -279,8 +280,8 @@ impl Assembly {
     }
 
     fn replace_state(&self, part: &Instance, unchanged: Unchanged) {
-        let member = self.parts.members.get(part.id());
-        let new = member.map(|member| self.state_of(member));
+        let inclusion = self.parts.inclusions.get(part.id());
+        let new = inclusion.map(|inclusion| self.state_of(inclusion));
         let mut states = lock(&part.states);
         let old = states.remove(&self.number);
         if let Some(mut new) = new {
@@ -300,26 +301,26 @@ impl Assembly {
         drop(old);
     }
 
-    /// The state of a member whose result is new.
-    fn state_of(&self, member: &Member) -> PartState {
-        let stage = if member.reach.is_included {
+    /// The state of an inclusion whose result is new.
+    fn state_of(&self, inclusion: &Inclusion) -> PartState {
+        let stage = if inclusion.reach.is_included {
             Stage::Waiting
         } else {
             Stage::Unused
         };
         PartState {
-            run: Arc::clone(&member.run),
-            consumers: member.reach.consumers,
-            readers: self.readers_of(member),
+            run: Arc::clone(&inclusion.run),
+            consumers: inclusion.reach.consumers,
+            readers: self.readers_of(inclusion),
             stage,
             value_since: None,
         }
     }
 
-    /// The parts that read the value of a member. `None` if there are more than [`MAX_READERS`].
-    fn readers_of(&self, member: &Member) -> Option<Arc<[Arc<Instance>]>> {
+    /// The parts that read the value of an inclusion. `None` if there are more than [`MAX_READERS`].
+    fn readers_of(&self, inclusion: &Inclusion) -> Option<Arc<[Arc<Instance>]>> {
         let mut readers = Vec::new();
-        for reader in self.parts.members.get_all(member.readers()) {
+        for reader in self.parts.inclusions.get_all(inclusion.readers()) {
             if readers.len() == MAX_READERS {
                 return None;
             }
@@ -332,8 +333,8 @@ impl Assembly {
 impl Drop for Assembly {
     /// A part owns its states, a state owns a run, and a run owns its part. Removing the states ends this cycle.
     fn drop(&mut self) {
-        for member in self.parts.members.iter() {
-            let state = lock(&member.run.part.states).remove(&self.number);
+        for inclusion in self.parts.inclusions.iter() {
+            let state = lock(&inclusion.run.part.states).remove(&self.number);
             drop(state);
         }
     }
@@ -342,7 +343,7 @@ impl Drop for Assembly {
 impl fmt::Debug for Assembly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Assembly")
-            .field("parts", &self.parts.members.iter().len())
+            .field("parts", &self.parts.inclusions.iter().len())
             .finish_non_exhaustive()
     }
 }
@@ -359,7 +360,7 @@ struct Unchanged {
 }
 
 impl Unchanged {
-    fn between(old: Option<&Membership>, new: Option<&Membership>) -> Self {
+    fn between(old: Option<&InclusionState>, new: Option<&InclusionState>) -> Self {
         let (Some(old), Some(new)) = (old, new) else {
             return Self::default();
         };

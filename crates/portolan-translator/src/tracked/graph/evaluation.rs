@@ -161,20 +161,20 @@ impl Evaluation {
             for_new_groups = run_for_new_groups(before);
         }
 
-        let mut record = reader.into_record();
+        let mut trace = reader.into_trace();
         // The other parts of a cycle are not among the reads, so any new model may end the fault.
-        record.reads.is_volatile = fault.is_some();
+        trace.reads.is_volatile = fault.is_some();
         let (outcome, resources, settings) = match output {
             Ok(output) => (Outcome(Ok(output.value)), output.resources, output.settings),
             Err(error) => {
                 // A failed run includes nothing. It depends on the values that it has read, because a new value may end the failure.
-                record.uses.retain(|used| used.seen.is_some());
+                trace.uses.retain(|used| used.seen.is_some());
                 (Outcome(Err(error)), Vec::new(), None)
             }
         };
         let expiry = Expiry::new(part);
         let graph = Arc::clone(&self.graph);
-        let watched_from = graph.watch(&record.reads, &expiry, &self.tables, self.revision);
+        let watched_from = graph.watch(&trace.reads, &expiry, &self.tables, self.revision);
         let outcome = match before {
             // Later comparisons with an equal value need only the pointer.
             Some(before) if before.outcome.equals(&outcome) => Arc::clone(&before.outcome),
@@ -187,15 +187,15 @@ impl Evaluation {
             watched_from,
             expiry,
             verified_at: AtomicU64::new(self.revision),
-            reads: record.reads,
-            uses: record.uses.into(),
+            reads: trace.reads,
+            uses: trace.uses.into(),
             outcome,
             types: Types::of_all(resources.iter().map(Resource::type_url)),
             resources: resources.into(),
             settings,
-            names: record.names.into(),
-            fallback_cause: record.fallback_cause.map(Box::new),
-            lacks_last_good: record.lacks_last_good,
+            names: trace.names.into(),
+            fallback_cause: trace.fallback_cause.map(Box::new),
+            lacks_last_good: trace.lacks_last_good,
             last_good,
             for_new_groups,
             published_instead: OnceLock::new(),

@@ -16,7 +16,7 @@ use portolan_references::pieces::{Piece, Pieces};
 use super::holds::Holds;
 use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::group_parts::GroupParts;
-use crate::tracked::assembly::members::Member;
+use crate::tracked::assembly::inclusions::Inclusion;
 use crate::tracked::assembly::unpublished::Unpublished;
 use crate::tracked::graph::InstanceId;
 use crate::tracked::status::part_state::Held;
@@ -41,9 +41,9 @@ pub(crate) fn mark_held_parts(
     holds.partly_published = search.add_adders(&resources);
     search.add_failed_parts();
     for waiter in search.waiters {
-        let id = waiter.member.id();
+        let id = waiter.inclusion.id();
         // A part keeps its own error, or else the first reason that the search has found.
-        if !waiter.member.reach.is_included || holds.parts.contains_key(&id) {
+        if !waiter.inclusion.reach.is_included || holds.parts.contains_key(&id) {
             continue;
         }
         let held = Held::waiting(waiter.reason(parts), parts.unpublished.published_run(id));
@@ -156,15 +156,15 @@ impl<'a> WaiterSearch<'a> {
 
     /// Starts at the failed parts. The group publishes none of the new values that they have read.
     fn add_failed_parts(&mut self) {
-        let members = &self.parts.members;
-        for (cause, failed) in members.failed() {
+        let inclusions = &self.parts.inclusions;
+        for (cause, failed) in inclusions.failed() {
             self.add_with_values(Waiter::new(failed, cause, None), None);
         }
         // A failed part behind `include_last_good` is not included, so the loop above has missed it.
-        for (fallback, cause) in members.fallbacks() {
+        for (fallback, cause) in inclusions.fallbacks() {
             // The first call of a fallback is that of the failed part.
             if let Some((part, _)) = fallback.run.values().next()
-                && let Some(failed) = members.get(part.id())
+                && let Some(failed) = inclusions.get(part.id())
             {
                 // The part may have failed before it named its pieces. The fallback has the names of the last good run.
                 let owner = owner_if_named(fallback);
@@ -178,41 +178,41 @@ impl<'a> WaiterSearch<'a> {
     /// With `divided`, only the values in the held virtual hosts or filter chains of that resource count. Otherwise all do.
     fn add_with_values(&mut self, top: Waiter<'a>, divided: Option<&HeldResource<'a>>) {
         let mut ahead = vec![(top, divided)];
-        let mut visited = BTreeSet::from([top.member.id()]);
+        let mut visited = BTreeSet::from([top.inclusion.id()]);
         while let Some((waiter, divided)) = ahead.pop() {
             self.waiters.push(waiter);
-            for part in self.values_of(waiter.member) {
-                let Some((member, unpublished)) = self.with_new_value(part) else {
+            for part in self.values_of(waiter.inclusion) {
+                let Some((inclusion, unpublished)) = self.with_new_value(part) else {
                     continue;
                 };
                 let mut cause = waiter.cause;
                 let mut divided_below = None;
                 if let Some(held) = divided {
-                    match self.cause_in_resource(held, member, unpublished, waiter.cause) {
+                    match self.cause_in_resource(held, inclusion, unpublished, waiter.cause) {
                         Some(own_cause) => cause = own_cause,
                         None => continue,
                     }
                     // All values below a part that names a piece belong to that piece. A part without a name can combine several.
-                    if member.run.names_in(held.url).next().is_none() {
+                    if inclusion.run.names_in(held.url).next().is_none() {
                         divided_below = Some(held);
                     }
                 }
-                if visited.insert(member.id()) {
-                    ahead.push((Waiter::new(member, cause, waiter.owner), divided_below));
+                if visited.insert(inclusion.id()) {
+                    ahead.push((Waiter::new(inclusion, cause, waiter.owner), divided_below));
                 }
             }
         }
     }
 
-    /// The cause for which the new value of a member waits in a resource. `None` if the value is only in published pieces.
+    /// The cause for which the new value of an inclusion waits in a resource. `None` if the value is only in published pieces.
     fn cause_in_resource(
         &self,
         held: &HeldResource<'a>,
-        member: &Member,
+        inclusion: &Inclusion,
         unpublished: &Unpublished,
         cause_above: &'a PartError,
     ) -> Option<&'a PartError> {
-        let owners = self.parts.owners(member, held.url);
+        let owners = self.parts.owners(inclusion, held.url);
         if !owners.is_empty() {
             return owners.keys().find_map(|name| held.inner.get(name).copied());
         }
@@ -225,70 +225,74 @@ impl<'a> WaiterSearch<'a> {
         }
     }
 
-    /// The parts whose values a member has read: in its published run, in its present run, and in its last good run.
-    fn values_of(&self, member: &'a Member) -> impl Iterator<Item = InstanceId> + use<'a> {
-        let published_run = self.parts.unpublished.published_run(member.id());
-        let runs = published_run.into_iter().chain([&member.run]);
+    /// The parts whose values an inclusion has read: in its published run, in its present run, and in its last good run.
+    fn values_of(&self, inclusion: &'a Inclusion) -> impl Iterator<Item = InstanceId> + use<'a> {
+        let published_run = self.parts.unpublished.published_run(inclusion.id());
+        let runs = published_run.into_iter().chain([&inclusion.run]);
         let values = runs.flat_map(|run| run.values()).map(|(part, _)| part.id());
-        values.chain(self.unpublished_values_of_last_good(member))
+        values.chain(self.unpublished_values_of_last_good(inclusion))
     }
 
     /// The parts that the last good run of a failed part has read, and whose present values the group lacks.
     ///
     /// The failed run ends at its error. If the first rule of a host fails, only the last good run leads to a change of the second rule.
-    fn unpublished_values_of_last_good(&self, failed: &Member) -> Vec<InstanceId> {
+    fn unpublished_values_of_last_good(&self, failed: &Inclusion) -> Vec<InstanceId> {
         let mut parts = Vec::new();
         let Some(last_good) = &failed.run.last_good else {
             return parts;
         };
         for (part, seen) in last_good.values() {
-            let Some((member, unpublished)) = self.with_new_value(part.id()) else {
+            let Some((inclusion, unpublished)) = self.with_new_value(part.id()) else {
                 continue;
             };
             // The group has an equal value through the last good run, unless a hold has kept it out, for example after a denial.
-            if unpublished.was_held() || !member.run.outcome.equals(seen) {
+            if unpublished.was_held() || !inclusion.run.outcome.equals(seen) {
                 parts.push(part.id());
             }
         }
         parts
     }
 
-    /// `None` unless the part is a member whose value differs from the published one.
-    fn with_new_value(&self, part: InstanceId) -> Option<(&'a Member, &'a Unpublished)> {
+    /// `None` unless the part is an inclusion whose value differs from the published one.
+    fn with_new_value(&self, part: InstanceId) -> Option<(&'a Inclusion, &'a Unpublished)> {
         let unpublished = self.parts.unpublished.get(part)?;
-        let member = self.parts.members.get(part)?;
+        let inclusion = self.parts.inclusions.get(part)?;
         if let Some(published) = unpublished.published_run()
-            && published.outcome.equals(&member.run.outcome)
+            && published.outcome.equals(&inclusion.run.outcome)
         {
             return None;
         }
-        Some((member, unpublished))
+        Some((inclusion, unpublished))
     }
 }
 
 /// A part whose result may be in a held piece.
 #[derive(Clone, Copy)]
 struct Waiter<'a> {
-    member: &'a Member,
+    inclusion: &'a Inclusion,
     cause: &'a PartError,
     /// The part that names the piece.
-    owner: Option<&'a Member>,
+    owner: Option<&'a Inclusion>,
 }
 
 impl<'a> Waiter<'a> {
     /// The nearest part with a name is the owner. A part further up can name a piece of its own, and read those of all tenants.
-    fn new(member: &'a Member, cause: &'a PartError, owner_above: Option<&'a Member>) -> Self {
+    fn new(
+        inclusion: &'a Inclusion,
+        cause: &'a PartError,
+        owner_above: Option<&'a Inclusion>,
+    ) -> Self {
         Self {
-            member,
+            inclusion,
             cause,
-            owner: owner_if_named(member).or(owner_above),
+            owner: owner_if_named(inclusion).or(owner_above),
         }
     }
 
     /// The text for the status of the part. A tenant reads the status of a named piece, so it has only errors of that tenant's parts.
     fn reason(&self, parts: &GroupParts) -> Arc<str> {
         if let Some(owner) = self.owner {
-            let used = parts.members.reachable([owner.id()], Member::used);
+            let used = parts.inclusions.reachable([owner.id()], Inclusion::used);
             let is_own_error = used.iter().any(|own| own.run.part.has_caused(self.cause));
             if !is_own_error {
                 return FOREIGN_CAUSE.into();
@@ -298,10 +302,10 @@ impl<'a> Waiter<'a> {
     }
 }
 
-fn owner_if_named(member: &Member) -> Option<&Member> {
-    if member.run.names.is_empty() {
+fn owner_if_named(inclusion: &Inclusion) -> Option<&Inclusion> {
+    if inclusion.run.names.is_empty() {
         None
     } else {
-        Some(member)
+        Some(inclusion)
     }
 }

@@ -24,7 +24,7 @@ use super::private_keys::hold_private_keys;
 use super::siblings::{Siblings, Waiting};
 use crate::tracked::assembly::contents::{entry, target_exists};
 use crate::tracked::assembly::group_parts::GroupParts;
-use crate::tracked::assembly::members::Member;
+use crate::tracked::assembly::inclusions::Inclusion;
 use crate::tracked::graph::run::Run;
 use crate::tracked::status::part_state::Held;
 use crate::tracked::{Key, PartError, key_of};
@@ -55,7 +55,7 @@ impl HoldSearch<'_> {
     pub(crate) fn run(&self) -> Holds {
         let mut holds = Holds::default();
         // A repeated last good run holds no piece, but the report shows its cause.
-        for (_, cause) in self.parts.members.fallbacks() {
+        for (_, cause) in self.parts.inclusions.fallbacks() {
             holds.failures.insert(cause.clone());
         }
 
@@ -105,15 +105,15 @@ impl HoldSearch<'_> {
     /// Holds the published resources of the included parts that have failed.
     fn hold_failed_parts(&self, holds: &mut Holds) {
         let mut first_without_published_run = None;
-        for (error, member) in self.parts.members.failed() {
+        for (error, inclusion) in self.parts.inclusions.failed() {
             holds.failures.insert(error.clone());
-            let published_run = self.parts.unpublished.published_run(member.id());
+            let published_run = self.parts.unpublished.published_run(inclusion.id());
             if published_run.is_none() {
                 first_without_published_run.get_or_insert(error);
             }
-            let served_run = published_run.or(member.run.for_new_groups.as_ref());
+            let served_run = published_run.or(inclusion.run.for_new_groups.as_ref());
             let held = Held::failed(error, served_run);
-            holds.parts.insert(member.id(), held);
+            holds.parts.insert(inclusion.id(), held);
             let Some(served_run) = served_run else {
                 continue;
             };
@@ -174,8 +174,8 @@ impl HoldSearch<'_> {
                     }
                     None => self.borrow_from_other_groups(&adder.run, holds),
                 }
-                for member in blamed {
-                    self.hold_fault(fault, &key, member, holds);
+                for inclusion in blamed {
+                    self.hold_fault(fault, &key, inclusion, holds);
                 }
             }
         }
@@ -206,7 +206,7 @@ impl HoldSearch<'_> {
         faults
     }
 
-    fn hold_fault(&self, fault: &Fault<'_>, resource: &Key, blamed: &Member, holds: &mut Holds) {
+    fn hold_fault(&self, fault: &Fault<'_>, resource: &Key, blamed: &Inclusion, holds: &mut Holds) {
         let error = blamed.run.part.error(&fault.text);
         let held = Held::failed(&error, self.parts.unpublished.published_run(blamed.id()));
         holds.parts.entry(blamed.id()).or_insert(held);
@@ -248,7 +248,7 @@ impl HoldSearch<'_> {
         next: &Snapshot,
         holds: &mut Holds,
     ) {
-        let Some(&(first_error, _)) = self.parts.members.failed().first() else {
+        let Some(&(first_error, _)) = self.parts.inclusions.failed().first() else {
             return;
         };
         let mut referrers = BTreeMap::<_, Vec<_>>::new();

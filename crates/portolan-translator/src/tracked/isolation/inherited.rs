@@ -11,7 +11,7 @@ use portolan_core::{References, Snapshot};
 use portolan_references::pieces::{Piece, PieceChange, Pieces};
 
 use crate::tracked::assembly::contents::entry;
-use crate::tracked::assembly::members::Members;
+use crate::tracked::assembly::inclusions::Inclusions;
 use crate::tracked::{Key, PartError};
 
 /// The reason to keep stored pieces.
@@ -54,7 +54,7 @@ impl InheritedPieces {
     pub(crate) fn keep(
         &mut self,
         keep: Keep,
-        members: &Members,
+        inclusions: &Inclusions,
         previous: &Snapshot,
         next: &Snapshot,
         references: &dyn References,
@@ -63,7 +63,7 @@ impl InheritedPieces {
         if self.always_kept.as_ref().is_some_and(BTreeSet::is_empty) {
             return false;
         }
-        let errors = errors_by_name(members, keep);
+        let errors = errors_by_name(inclusions, keep);
         if errors.is_empty() {
             return false;
         }
@@ -113,25 +113,25 @@ impl InheritedPieces {
 }
 
 /// The errors of the failed parts whose pieces may be kept, by the names of these pieces.
-fn errors_by_name(members: &Members, keep: Keep) -> BTreeMap<Key, PartError> {
+fn errors_by_name(inclusions: &Inclusions, keep: Keep) -> BTreeMap<Key, PartError> {
     // An error that is passed on stays equal, so this also finds the host above a certificate that has no last good result.
     let mut without_last_good = BTreeSet::new();
-    for member in members.with_errors() {
-        if member.run.lacks_last_good
-            && let Some(error) = member.run.error()
+    for inclusion in inclusions.with_errors() {
+        if inclusion.run.lacks_last_good
+            && let Some(error) = inclusion.run.error()
         {
             without_last_good.insert(error);
         }
     }
     let mut errors = BTreeMap::new();
-    for member in members.with_errors() {
-        let Some(error) = member.run.error() else {
+    for inclusion in inclusions.with_errors() {
+        let Some(error) = inclusion.run.error() else {
             continue;
         };
         if keep == Keep::LastGood && !without_last_good.contains(error) {
             continue;
         }
-        for name in &member.run.names {
+        for name in &inclusion.run.names {
             errors.insert(name.clone(), error.clone());
         }
     }

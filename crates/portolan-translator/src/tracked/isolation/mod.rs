@@ -29,7 +29,7 @@ use self::hold_search::HoldSearch;
 use self::holds::Holds;
 use self::inherited::{InheritedPieces, Keep};
 use super::assembly::group_parts::GroupParts;
-use super::assembly::members::{Members, Membership};
+use super::assembly::inclusions::{InclusionState, Inclusions};
 use super::graph::InstanceId;
 use super::{Key, PartError};
 
@@ -67,12 +67,12 @@ impl Isolation {
     /// Notes that a part has joined or left the group, or has another value or other names.
     pub(crate) fn note_new_value(
         &mut self,
-        members: &Members,
+        inclusions: &Inclusions,
         part: InstanceId,
-        old: Option<&Membership>,
+        old: Option<&InclusionState>,
     ) {
         let is_unrelated = match &self.holds {
-            Some(holds) => unrelated::is_unrelated_value(holds, members, part, old),
+            Some(holds) => unrelated::is_unrelated_value(holds, inclusions, part, old),
             None => false,
         };
         if !is_unrelated {
@@ -166,13 +166,13 @@ impl Isolation {
     pub(crate) fn keep_inherited(
         &mut self,
         keep: Keep,
-        members: &Members,
+        inclusions: &Inclusions,
         previous: &Snapshot,
         next: &Snapshot,
         references: &dyn References,
     ) -> bool {
         let inherited = &mut self.inherited;
-        let keeps_more = inherited.keep(keep, members, previous, next, references);
+        let keeps_more = inherited.keep(keep, inclusions, previous, next, references);
         if keeps_more {
             self.holds = None;
         }
@@ -210,9 +210,9 @@ impl Isolation {
         let holds = search.run();
         // A hold can concern a part that has not changed, such as a listener whose address another one has taken. The conclusion of the
         // job sets the stage only of unpublished parts.
-        for member in parts.members.get_all(holds.parts.keys().copied()) {
-            let part = &member.run.part;
-            parts.unpublished.add(part, member.included_run());
+        for inclusion in parts.inclusions.get_all(holds.parts.keys().copied()) {
+            let part = &inclusion.run.part;
+            parts.unpublished.add(part, inclusion.included_run());
         }
         holds
     }

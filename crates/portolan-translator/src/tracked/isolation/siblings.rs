@@ -15,7 +15,7 @@ use portolan_references::pieces::{Piece, PieceChange, Pieces};
 
 use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::group_parts::GroupParts;
-use crate::tracked::assembly::members::Member;
+use crate::tracked::assembly::inclusions::Inclusion;
 use crate::tracked::graph::InstanceId;
 use crate::tracked::{Key, key_of};
 
@@ -76,8 +76,8 @@ impl<'a> Siblings<'a> {
     pub(crate) fn resources_of_waiting_owners(&self, waiting: &Waiting) -> Vec<Key> {
         let owners = self.waiting_owners(waiting).into_keys();
         let mut keys = Vec::new();
-        for member in self.parts.members.reachable(owners, Member::readers) {
-            for resource in &member.run.resources {
+        for inclusion in self.parts.inclusions.reachable(owners, Inclusion::readers) {
+            for resource in &inclusion.run.resources {
                 if *resource.type_url() == ROUTE || *resource.type_url() == LISTENER {
                     keys.push(key_of(resource));
                 }
@@ -126,9 +126,9 @@ fn owners_of_changes(
     let resources = BTreeSet::from_iter(changed.iter().map(|(piece, _)| piece.key()));
     let mut by_piece = BTreeMap::<_, BTreeSet<_>>::new();
     for ((url, resource), adder) in parts.adders(&resources) {
-        for (name, members) in parts.owners(adder, &url) {
+        for (name, inclusions) in parts.owners(adder, &url) {
             let piece = Piece::whole(&url, resource.clone()).with_member(name);
-            let ids = members.into_iter().map(Member::id);
+            let ids = inclusions.into_iter().map(Inclusion::id);
             by_piece.entry(piece).or_default().extend(ids);
         }
     }
@@ -158,16 +158,22 @@ fn owners_of_changes(
 fn parts_by_name(parts: &GroupParts) -> BTreeMap<Key, BTreeSet<InstanceId>> {
     let mut present = BTreeMap::<_, BTreeSet<_>>::new();
     let mut former = BTreeMap::<_, BTreeSet<_>>::new();
-    for member in parts.members.iter() {
-        let Some(run) = member.included_run() else {
+    for inclusion in parts.inclusions.iter() {
+        let Some(run) = inclusion.included_run() else {
             continue;
         };
         for name in &run.names {
-            present.entry(name.clone()).or_default().insert(member.id());
+            present
+                .entry(name.clone())
+                .or_default()
+                .insert(inclusion.id());
         }
-        if let Some(published) = parts.unpublished.published_run(member.id()) {
+        if let Some(published) = parts.unpublished.published_run(inclusion.id()) {
             for name in &published.names {
-                former.entry(name.clone()).or_default().insert(member.id());
+                former
+                    .entry(name.clone())
+                    .or_default()
+                    .insert(inclusion.id());
             }
         }
     }

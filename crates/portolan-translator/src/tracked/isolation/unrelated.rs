@@ -14,7 +14,7 @@ use portolan_references::pieces::{Piece, Pieces};
 
 use super::holds::Holds;
 use crate::tracked::assembly::contents::target_exists;
-use crate::tracked::assembly::members::{Members, Membership};
+use crate::tracked::assembly::inclusions::{InclusionState, Inclusions};
 use crate::tracked::graph::InstanceId;
 use crate::tracked::key_of;
 use crate::tracked::type_set::Types;
@@ -22,11 +22,11 @@ use crate::tracked::type_set::Types;
 /// Whether a part that has joined, left or changed its value is in no held piece, and has not failed. Its resources do not count here.
 pub(crate) fn is_unrelated_value(
     holds: &Holds,
-    members: &Members,
+    inclusions: &Inclusions,
     part: InstanceId,
-    old: Option<&Membership>,
+    old: Option<&InclusionState>,
 ) -> bool {
-    let new = members.get(part);
+    let new = inclusions.get(part);
     // The names decide which part gets an error, and which pieces are siblings.
     let old_names = old.map_or(&[][..], |old| &old.run.names);
     let new_names = new.map_or(&[][..], |new| &new.run.names);
@@ -42,17 +42,17 @@ pub(crate) fn is_unrelated_value(
     let Some(new) = new else {
         return true;
     };
-    if !is_healthy(holds, &new.membership()) {
+    if !is_healthy(holds, &new.state()) {
         return false;
     }
     // The new value of a rule must wait if its host does, although the rule itself has never been held.
-    let mut users = members.get_all(new.users());
-    users.all(|user| is_healthy(holds, &user.membership()))
+    let mut users = inclusions.get_all(new.users());
+    users.all(|user| is_healthy(holds, &user.state()))
 }
 
 /// Whether the group publishes the result of a part, and this is no last good result.
-fn is_healthy(holds: &Holds, membership: &Membership) -> bool {
-    let Some(run) = membership.included_run() else {
+fn is_healthy(holds: &Holds, state: &InclusionState) -> bool {
+    let Some(run) = state.included_run() else {
         return false;
     };
     run.fallback_cause.is_none() && !holds.parts.contains_key(&run.part.id())

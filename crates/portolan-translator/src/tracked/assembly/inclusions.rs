@@ -1,6 +1,6 @@
 //! The parts that a group has, and how a new model changes them.
 //!
-//! Each member knows the members that use it, so an update starts at the outdated runs and costs only what changes. For example, the
+//! Each inclusion knows the inclusions that use it, so an update starts at the outdated runs and costs only what changes. For example, the
 //! part `routes` reads the value of `rule`, which includes `cluster old`. An edit points the rule to another cluster:
 //!
 //! 1. `rule` has read the edited key, so it runs again. Its value has changed, so its reader `routes` joins the queue.
@@ -26,22 +26,22 @@ use crate::tracked::{Map, PartError};
 /// Ends a translator whose parts include ever new keys.
 const MAX_PARTS: usize = 1_000_000;
 
-/// The [order](Member::order) of a member that no use has reached yet.
+/// The [order](Inclusion::order) of an inclusion that no use has reached yet.
 const UNREACHED: u64 = 0;
 
 #[derive(Default)]
-pub(crate) struct Members {
-    all: Map<InstanceId, Member>,
-    /// The members that have failed, or that repeat the last good run of a failed one.
+pub(crate) struct Inclusions {
+    all: Map<InstanceId, Inclusion>,
+    /// The inclusions that have failed, or that repeat the last good run of a failed one.
     with_errors: BTreeSet<InstanceId>,
     /// The revision in which all runs are valid.
     revision: u64,
     last_order: u64,
 }
 
-impl Members {
-    /// Brings the members up to date with a model. Returns the former state of the parts that may have changed, which is `None` for a
-    /// part that was no member.
+impl Inclusions {
+    /// Brings the inclusions up to date with a model. Returns the former state of the parts that may have changed, which is `None` for a
+    /// part that was no inclusion.
     pub(crate) fn update(
         &mut self,
         evaluation: &Rc<Evaluation>,
@@ -51,7 +51,7 @@ impl Members {
         let is_first_update = self.all.is_empty();
         let mut update = Update {
             queue: self.outdated(evaluation),
-            members: self,
+            inclusions: self,
             evaluation,
             root,
             unpublished,
@@ -69,71 +69,71 @@ impl Members {
         Ok(former)
     }
 
-    pub(crate) fn get(&self, part: InstanceId) -> Option<&Member> {
+    pub(crate) fn get(&self, part: InstanceId) -> Option<&Inclusion> {
         self.all.get(&part)
     }
 
-    /// The members among these parts.
+    /// The inclusions among these parts.
     pub(crate) fn get_all(
         &self,
         parts: impl IntoIterator<Item = InstanceId>,
-    ) -> impl Iterator<Item = &Member> {
+    ) -> impl Iterator<Item = &Inclusion> {
         parts.into_iter().filter_map(|part| self.get(part))
     }
 
     /// In no particular order.
-    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Member> {
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Inclusion> {
         self.all.values()
     }
 
-    /// The members that have failed, included or not, and those that repeat the last good run of a failed one.
-    pub(crate) fn with_errors(&self) -> impl Iterator<Item = &Member> {
+    /// The inclusions that have failed, included or not, and those that repeat the last good run of a failed one.
+    pub(crate) fn with_errors(&self) -> impl Iterator<Item = &Inclusion> {
         self.get_all(self.with_errors.iter().copied())
     }
 
-    /// The included members that have failed, sorted by their errors.
-    pub(crate) fn failed(&self) -> Vec<(&PartError, &Member)> {
+    /// The included inclusions that have failed, sorted by their errors.
+    pub(crate) fn failed(&self) -> Vec<(&PartError, &Inclusion)> {
         let mut failed = Vec::new();
-        for member in self.with_errors() {
-            if member.reach.is_included
-                && let Some(error) = member.run.error()
+        for inclusion in self.with_errors() {
+            if inclusion.reach.is_included
+                && let Some(error) = inclusion.run.error()
             {
-                failed.push((error, member));
+                failed.push((error, inclusion));
             }
         }
-        failed.sort_by_key(|(error, member)| (*error, member.order));
+        failed.sort_by_key(|(error, inclusion)| (*error, inclusion.order));
         failed
     }
 
-    /// The included members that repeat the last good run of a failed part, each with the error of that part.
-    pub(crate) fn fallbacks(&self) -> impl Iterator<Item = (&Member, &PartError)> {
-        self.with_errors().filter_map(|member| {
-            let cause = member.included_run()?.fallback_cause.as_deref()?;
-            Some((member, cause))
+    /// The included inclusions that repeat the last good run of a failed part, each with the error of that part.
+    pub(crate) fn fallbacks(&self) -> impl Iterator<Item = (&Inclusion, &PartError)> {
+        self.with_errors().filter_map(|inclusion| {
+            let cause = inclusion.included_run()?.fallback_cause.as_deref()?;
+            Some((inclusion, cause))
         })
     }
 
-    /// The members among `starts`, and all that repeated steps of `next` reach from them. Each occurs once.
+    /// The inclusions among `starts`, and all that repeated steps of `next` reach from them. Each occurs once.
     pub(crate) fn reachable<'a, I: IntoIterator<Item = InstanceId>>(
         &'a self,
         starts: impl IntoIterator<Item = InstanceId>,
-        next: impl Fn(&'a Member) -> I,
-    ) -> Vec<&'a Member> {
+        next: impl Fn(&'a Inclusion) -> I,
+    ) -> Vec<&'a Inclusion> {
         let mut ahead = Vec::from_iter(starts);
         let mut visited = BTreeSet::new();
         let mut found = Vec::new();
         while let Some(id) = ahead.pop() {
-            if let Some(member) = self.get(id)
+            if let Some(inclusion) = self.get(id)
                 && visited.insert(id)
             {
-                found.push(member);
-                ahead.extend(next(member));
+                found.push(inclusion);
+                ahead.extend(next(inclusion));
             }
         }
         found
     }
 
-    /// The members that have read a key which has changed since the last update, as entries for the queue of an update.
+    /// The inclusions that have read a key which has changed since the last update, as entries for the queue of an update.
     fn outdated(&self, evaluation: &Evaluation) -> BTreeSet<(u64, InstanceId)> {
         let graph = &evaluation.graph;
         let candidates = match graph.outdated_since(self.revision, self.all.len()) {
@@ -141,9 +141,9 @@ impl Members {
             None => self.all.keys().copied().collect(),
         };
         let mut outdated = BTreeSet::new();
-        for member in self.get_all(candidates) {
-            if member.run.expiry.has_passed(evaluation.revision) {
-                outdated.insert((member.order, member.id()));
+        for inclusion in self.get_all(candidates) {
+            if inclusion.run.expiry.has_passed(evaluation.revision) {
+                outdated.insert((inclusion.order, inclusion.id()));
             }
         }
         outdated
@@ -151,7 +151,7 @@ impl Members {
 }
 
 /// A part in a group.
-pub(crate) struct Member {
+pub(crate) struct Inclusion {
     pub(crate) run: Arc<Run>,
     /// The union of all uses of the part.
     pub(crate) reach: Reach,
@@ -163,7 +163,7 @@ pub(crate) struct Member {
     users: Vec<(InstanceId, Reach)>,
 }
 
-impl Member {
+impl Inclusion {
     fn new(run: Arc<Run>) -> Self {
         Self {
             run,
@@ -190,7 +190,7 @@ impl Member {
         (self.reach.is_included && self.run.error().is_none()).then_some(&self.run)
     }
 
-    /// The members that include this one or read its value.
+    /// The inclusions that include this one or read its value.
     pub(crate) fn users(&self) -> impl Iterator<Item = InstanceId> {
         self.users.iter().map(|(user, _)| *user)
     }
@@ -201,7 +201,7 @@ impl Member {
         readers.map(|(user, _)| *user)
     }
 
-    /// The members that this one includes or whose values it reads, in its present run or in its kept run.
+    /// The inclusions that this one includes or whose values it reads, in its present run or in its kept run.
     pub(crate) fn used(&self) -> Vec<InstanceId> {
         self.visits().iter().map(|visit| visit.part.id()).collect()
     }
@@ -212,7 +212,7 @@ impl Member {
     }
 
     fn add_user(&mut self, user: InstanceId, reach: Reach) {
-        // Most parts have one user, and a fleet can have millions of members.
+        // Most parts have one user, and a fleet can have millions of inclusions.
         if self.users.is_empty() {
             self.users.reserve_exact(1);
         }
@@ -287,7 +287,7 @@ impl BitOr for Reach {
     }
 }
 
-/// The run of a member at one time, and whether the group included it.
+/// The run of an inclusion at one time, and whether the group included it.
 #[derive(Clone)]
 pub(crate) struct Membership {
     pub(crate) run: Arc<Run>,
@@ -322,15 +322,15 @@ impl Visit {
     }
 }
 
-/// One call of [`Members::update`].
+/// One call of [`Inclusions::update`].
 struct Update<'a> {
-    members: &'a mut Members,
+    inclusions: &'a mut Inclusions,
     evaluation: &'a Rc<Evaluation>,
     root: &'a Instance,
     unpublished: &'a UnpublishedParts,
     /// The former state of each part that the update may have changed.
     former: Map<InstanceId, Option<Membership>>,
-    /// The members whose runs may be outdated, by their order. Users come first, so that a part does not run for an object that was just
+    /// The inclusions whose runs may be outdated, by their order. Users come first, so that a part does not run for an object that was just
     /// removed.
     queue: BTreeSet<(u64, InstanceId)>,
 }
@@ -338,13 +338,13 @@ struct Update<'a> {
 impl Update<'_> {
     fn refresh_queued(&mut self) -> Result<(), PartError> {
         while let Some((queued_order, id)) = self.queue.pop_first() {
-            let Some(member) = self.members.get(id) else {
+            let Some(inclusion) = self.inclusions.get(id) else {
                 // The part has left the group with an earlier refresh.
                 continue;
             };
-            if member.order > queued_order {
+            if inclusion.order > queued_order {
                 // The part was derived again from another user, which may still be in the queue and must come first.
-                self.queue.insert((member.order, id));
+                self.queue.insert((inclusion.order, id));
             } else {
                 self.refresh(id)?;
             }
@@ -352,21 +352,21 @@ impl Update<'_> {
         Ok(())
     }
 
-    /// Gives a member its run for the model, and applies the uses that it gains and loses.
+    /// Gives an inclusion its run for the model, and applies the uses that it gains and loses.
     fn refresh(&mut self, id: InstanceId) -> Result<(), PartError> {
-        let member = &self.members.all[&id];
-        let run = self.evaluation.run_of(&member.run.part);
-        if Arc::ptr_eq(&run, &member.run) {
+        let inclusion = &self.inclusions.all[&id];
+        let run = self.evaluation.run_of(&inclusion.run.part);
+        if Arc::ptr_eq(&run, &inclusion.run) {
             return Ok(());
         }
-        if !run.outcome.equals(&member.run.outcome) {
-            for reader in self.members.get_all(member.readers()) {
+        if !run.outcome.equals(&inclusion.run.outcome) {
+            for reader in self.inclusions.get_all(inclusion.readers()) {
                 self.queue.insert((reader.order, reader.id()));
             }
         }
-        let old_uses = reach_by_part(&member.visits());
+        let old_uses = reach_by_part(&inclusion.visits());
         self.replace_run(id, run);
-        let mut visits = self.member(id).visits();
+        let mut visits = self.inclusion(id).visits();
         let new_uses = reach_by_part(&visits);
         visits.retain(|visit| old_uses.get(&visit.part.id()) != new_uses.get(&visit.part.id()));
 
@@ -375,31 +375,31 @@ impl Update<'_> {
         for (part, old) in old_uses {
             let remains = new_uses.get(&part).is_some_and(|new| new.covers(old));
             if !remains {
-                self.member(part).users.retain(|(user, _)| *user != id);
+                self.inclusion(part).users.retain(|(user, _)| *user != id);
                 lost.push(part);
             }
         }
-        let member = &self.members.all[&id];
-        if member.reach.is_below_failure {
-            // In a cycle, the flag may come only from the member's own kept run. Deriving the member again ends both.
-            let below = self.members.reachable(member.used(), Member::used);
+        let inclusion = &self.inclusions.all[&id];
+        if inclusion.reach.is_below_failure {
+            // In a cycle, the flag may come only from the inclusion's own kept run. Deriving the inclusion again ends both.
+            let below = self.inclusions.reachable(inclusion.used(), Inclusion::used);
             if below.iter().any(|used| used.id() == id) {
                 lost.push(id);
             }
         }
-        let below_lost = self.members.reachable(lost, Member::used);
-        let below_lost = BTreeSet::from_iter(below_lost.into_iter().map(Member::id));
+        let below_lost = self.inclusions.reachable(lost, Inclusion::used);
+        let below_lost = BTreeSet::from_iter(below_lost.into_iter().map(Inclusion::id));
         if below_lost.contains(&id) {
-            // The member is in a cycle, so it is derived again too, and may have lost its own last user. If it stays, `spread` finds
+            // The inclusion is in a cycle, so it is derived again too, and may have lost its own last user. If it stays, `spread` finds
             // its uses with its new reach.
             visits.clear();
         }
         visits.extend(self.detach(&below_lost));
         self.spread(visits)?;
         for part in below_lost {
-            if self.member(part).order == UNREACHED {
-                self.members.all.remove(&part);
-                self.members.with_errors.remove(&part);
+            if self.inclusion(part).order == UNREACHED {
+                self.inclusions.all.remove(&part);
+                self.inclusions.with_errors.remove(&part);
             }
         }
         Ok(())
@@ -408,42 +408,42 @@ impl Update<'_> {
     fn replace_run(&mut self, id: InstanceId, run: Arc<Run>) {
         self.remember(id);
         if run.has_error_or_repeats_last_good() {
-            self.members.with_errors.insert(id);
+            self.inclusions.with_errors.insert(id);
         } else {
-            self.members.with_errors.remove(&id);
+            self.inclusions.with_errors.remove(&id);
         }
         let published_run = self.published_run(id);
-        let member = self.member(id);
-        member.run = run;
-        member.kept_run = if member.is_at_or_below_failure() {
+        let inclusion = self.inclusion(id);
+        inclusion.run = run;
+        inclusion.kept_run = if inclusion.is_at_or_below_failure() {
             published_run
         } else {
             None
         };
     }
 
-    /// Resets these members, and removes their uses of each other. They must contain all parts that they use. Returns a visit for each
-    /// member that still has a user outside.
+    /// Resets these inclusions, and removes their uses of each other. They must contain all parts that they use. Returns a visit for each
+    /// inclusion that still has a user outside.
     fn detach(&mut self, parts: &BTreeSet<InstanceId>) -> Vec<Visit> {
         let mut from_outside = Vec::new();
         for id in parts {
             self.remember(*id);
-            let member = self.member(*id);
-            member.users.retain(|(user, _)| !parts.contains(user));
-            let remaining_uses = member.users.iter().map(|(_, reach)| *reach);
+            let inclusion = self.inclusion(*id);
+            inclusion.users.retain(|(user, _)| !parts.contains(user));
+            let remaining_uses = inclusion.users.iter().map(|(_, reach)| *reach);
             if let Some(reach) = remaining_uses.reduce(BitOr::bitor) {
                 let visit = Visit {
-                    part: Arc::clone(&member.run.part),
+                    part: Arc::clone(&inclusion.run.part),
                     user: None,
                     reach,
                 };
-                from_outside.push((member.order, visit));
+                from_outside.push((inclusion.order, visit));
             }
-            member.order = UNREACHED;
-            member.reach = Reach::default();
-            member.kept_run = None;
+            inclusion.order = UNREACHED;
+            inclusion.reach = Reach::default();
+            inclusion.kept_run = None;
         }
-        // The visits form a stack, so the member with the lowest order is reached first again.
+        // The visits form a stack, so the inclusion with the lowest order is reached first again.
         from_outside.sort_unstable_by_key(|(order, _)| Reverse(*order));
         from_outside.into_iter().map(|(_, visit)| visit).collect()
     }
@@ -454,8 +454,8 @@ impl Update<'_> {
             let id = visit.part.id();
             self.remember(id);
             let published_run = self.published_run(id);
-            let is_full = self.members.all.len() == MAX_PARTS;
-            let member = match self.members.all.entry(id) {
+            let is_full = self.inclusions.all.len() == MAX_PARTS;
+            let inclusion = match self.inclusions.all.entry(id) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(_) if is_full => {
                     let message = format!("it has more than {MAX_PARTS} parts");
@@ -464,26 +464,26 @@ impl Update<'_> {
                 Entry::Vacant(new) => {
                     let run = self.evaluation.run_of(&visit.part);
                     if run.has_error_or_repeats_last_good() {
-                        self.members.with_errors.insert(id);
+                        self.inclusions.with_errors.insert(id);
                     }
-                    new.insert(Member::new(run))
+                    new.insert(Inclusion::new(run))
                 }
             };
             if let Some(user) = visit.user {
-                member.add_user(user, visit.reach);
+                inclusion.add_user(user, visit.reach);
             }
-            if member.order == UNREACHED {
-                self.members.last_order += 1;
-                member.order = self.members.last_order;
-            } else if member.reach.covers(visit.reach) {
+            if inclusion.order == UNREACHED {
+                self.inclusions.last_order += 1;
+                inclusion.order = self.inclusions.last_order;
+            } else if inclusion.reach.covers(visit.reach) {
                 // The parts below gain nothing either. A reach can grow only a few times, so this also ends the walk in a cycle.
                 continue;
             }
-            member.reach = member.reach | visit.reach;
-            if member.kept_run.is_none() && member.is_at_or_below_failure() {
-                member.kept_run = published_run;
+            inclusion.reach = inclusion.reach | visit.reach;
+            if inclusion.kept_run.is_none() && inclusion.is_at_or_below_failure() {
+                inclusion.kept_run = published_run;
             }
-            ahead.extend(member.visits());
+            ahead.extend(inclusion.visits());
         }
         Ok(())
     }
@@ -491,7 +491,7 @@ impl Update<'_> {
     /// Records the state of a part before its first change in this update.
     fn remember(&mut self, part: InstanceId) {
         if let Entry::Vacant(entry) = self.former.entry(part) {
-            entry.insert(self.members.get(part).map(Member::membership));
+            entry.insert(self.inclusions.get(part).map(Inclusion::membership));
         }
     }
 
@@ -504,9 +504,9 @@ impl Update<'_> {
         former.included_run().cloned()
     }
 
-    fn member(&mut self, part: InstanceId) -> &mut Member {
-        let member = self.members.all.get_mut(&part);
-        member.expect("each part that a member uses is a member")
+    fn inclusion(&mut self, part: InstanceId) -> &mut Inclusion {
+        let inclusion = self.inclusions.all.get_mut(&part);
+        inclusion.expect("each part that an inclusion uses is an inclusion")
     }
 }
 
