@@ -98,7 +98,12 @@ fn imported_paths(text: &str) -> Vec<ModulePath> {
     while let Some(line) = lines.next() {
         let starts = ["use ", "pub use ", "pub(crate) use ", "pub(super) use "];
         let Some(tree) = starts.iter().find_map(|start| line.strip_prefix(start)) else {
-            let words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
+            // The path of a visibility is no import.
+            let code = match line.split_once("pub(in ") {
+                Some((_, rest)) => rest.split_once(')').map_or(rest, |(_, code)| code),
+                None => line,
+            };
+            let words = code.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':');
             let is_own = |word: &&str| {
                 ["crate::", "super::", "self::"]
                     .iter()
@@ -183,6 +188,15 @@ mod tests {
     #[test]
     fn a_path_to_an_item_of_the_same_file_is_no_cycle() {
         assert_eq!(cycles("fn f() { self::g() }"), [""; 0]);
+    }
+
+    #[test]
+    fn a_visibility_imports_nothing() {
+        assert_eq!(cycles("pub(in crate::a::first) fn f() {}"), [""; 0]);
+        assert_eq!(
+            cycles("pub(in crate::other) fn f(_: crate::a::First) {}").len(),
+            2
+        );
     }
 
     #[test]
