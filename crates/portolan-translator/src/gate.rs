@@ -4,8 +4,8 @@ use std::fmt::Debug;
 
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
+use crate::BoxError;
 use crate::report::difference::{Difference, differences};
-use crate::{BoxError, Repair, Repairs};
 
 /// Checks a snapshot before it is published.
 ///

@@ -1,3 +1,5 @@
+//! The cache that publishers write to and streams read from. It passes each call to the state of a group.
+
 mod view;
 
 use std::sync::Arc;

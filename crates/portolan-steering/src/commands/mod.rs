@@ -1,3 +1,5 @@
+//! The handle through which operators read the status and give commands. This file has the commands for one group.
+
 mod fleet;
 mod inspection;
 

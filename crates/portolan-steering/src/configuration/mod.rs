@@ -1,3 +1,5 @@
+//! A configuration: its id, the types that belong to it, and its combination with the other types of a snapshot.
+
 pub(crate) mod compose;
 pub(crate) mod types;
 

@@ -8,11 +8,11 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::{Notify, watch};
 
+use super::cohort::Cohort;
 use super::order::Order;
 use super::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 use super::resolver::{Labels, Past, Resolver};
-use super::state::{Cohort, FleetChange, FleetState, Requested};
-use super::sync::Known;
+use super::state::{FleetChange, FleetState, Requested};
 use super::withheld::WithheldChanges;
 use crate::clock::Boot;
 use crate::configuration::ConfigId;
@@ -74,6 +74,25 @@ pub(crate) enum FirstRead {
     Failed(String),
     /// A later outage does not change this.
     Done,
+}
+
+/// The content of the store, as far as this replica has read or written it.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    /// The revision of the whole store.
+    pub(super) revision: u64,
+    pub(super) state: Arc<FleetState>,
+    pub(super) state_revision: u64,
+    /// By replica.
+    pub(super) reports: BTreeMap<u64, KnownReport>,
+    pub(super) own: ReplicaReport,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct KnownReport {
+    pub(super) revision: u64,
+    /// The time at which this revision was read.
+    pub(super) since: Duration,
 }
 
 /// All that a group needs to follow the fleet.

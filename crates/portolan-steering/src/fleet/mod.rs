@@ -13,6 +13,7 @@
 //!
 //! A shared rollout takes the same way, with changes that the coordinator proposes. Its judges also need the `reports` of the replicas.
 
+mod cohort;
 mod handle;
 mod ids;
 pub(crate) mod order;
@@ -23,10 +24,11 @@ mod status;
 mod sync;
 mod withheld;
 
+pub(crate) use self::cohort::{Cohort, CohortVerdict};
 pub(crate) use self::handle::{FirstRead, Fleet, Outage, View};
 pub(crate) use self::reports::{CohortProgress, CohortReport, ReplicaReport, VoteSubject};
 pub(crate) use self::resolver::{Past, Resolver};
-pub(crate) use self::state::{Cohort, CohortVerdict, FleetChange, FleetState};
+pub(crate) use self::state::{FleetChange, FleetState};
 pub use self::status::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };

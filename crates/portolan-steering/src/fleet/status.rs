@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use portolan_core::internal::lock;
 
+use super::cohort::Cohort;
 use super::handle::Fleet;
 use super::order::Revision;
-use super::state::Cohort;
 use crate::configuration::ConfigId;
 use crate::status::event::{Event, StoredEvent};
 

@@ -14,7 +14,7 @@ use portolan_core::LogLimit;
 use portolan_core::internal::lock;
 use tokio::time::sleep;
 
-use super::handle::{Fleet, OtherReplica, Outage};
+use super::handle::{Fleet, Known, KnownReport, OtherReplica, Outage};
 use super::reports::ReplicaReport;
 use super::state::{FleetChange, FleetState, Requested};
 use crate::driver::stores::RETRY;
@@ -37,25 +37,6 @@ const MAX_REPORTS: usize = 128;
 pub(crate) enum Unreadable {
     Fails,
     IsDiscarded,
-}
-
-/// The content of the store, as far as this replica has read or written it.
-#[derive(Debug, Default)]
-pub(super) struct Known {
-    /// The revision of the whole store.
-    revision: u64,
-    state: Arc<FleetState>,
-    state_revision: u64,
-    /// By replica.
-    reports: BTreeMap<u64, KnownReport>,
-    own: ReplicaReport,
-}
-
-#[derive(Clone, Debug, PartialEq)]
-struct KnownReport {
-    revision: u64,
-    /// The time at which this revision was read.
-    since: Duration,
 }
 
 /// One exchange of the state.

@@ -1,3 +1,5 @@
+//! The values that steering reports: the status of a group, its holds and its events. `group/reports/` computes them.
+
 pub(crate) mod event;
 pub(crate) mod hold;
 #[cfg(feature = "metrics")]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use portolan_core::GroupKey;
 
-use crate::{Closed, DeletionId, PublishReport, Publisher};
+use crate::{Closed, PublishReport, Publisher};
 
 /// The reason why [`Publisher::confirm_deletion`] published nothing.
 #[derive(Clone, Debug, thiserror::Error)]

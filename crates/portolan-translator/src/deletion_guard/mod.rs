@@ -1,3 +1,5 @@
+//! The guard against mass deletions: the losses that it counts, and the confirmation that overrides it.
+
 pub(crate) mod confirm;
 pub(crate) mod endpoint_loss;
 pub(crate) mod member_loss;

@@ -1,3 +1,5 @@
+//! The handle through which a program passes its models to the loop, and waits for the results.
+
 pub(crate) mod change;
 pub(crate) mod error;
 pub(crate) mod flushes;

@@ -1,3 +1,5 @@
+//! The reports of the loop on each translation.
+
 pub(crate) mod difference;
 pub(crate) mod error_text;
 

@@ -47,7 +47,7 @@ impl Inclusions {
         evaluation: &Rc<Evaluation>,
         root: &Arc<Instance>,
         unpublished: &UnpublishedParts,
-    ) -> Result<Map<InstanceId, Option<Membership>>, PartError> {
+    ) -> Result<Map<InstanceId, Option<InclusionState>>, PartError> {
         let is_first_update = self.all.is_empty();
         let mut update = Update {
             queue: self.outdated(evaluation),
@@ -178,8 +178,8 @@ impl Inclusion {
         self.run.part.id()
     }
 
-    pub(crate) fn membership(&self) -> Membership {
-        Membership {
+    pub(crate) fn state(&self) -> InclusionState {
+        InclusionState {
             run: Arc::clone(&self.run),
             is_included: self.reach.is_included,
         }
@@ -289,12 +289,12 @@ impl BitOr for Reach {
 
 /// The run of an inclusion at one time, and whether the group included it.
 #[derive(Clone)]
-pub(crate) struct Membership {
+pub(crate) struct InclusionState {
     pub(crate) run: Arc<Run>,
     pub(crate) is_included: bool,
 }
 
-impl Membership {
+impl InclusionState {
     /// The run, if it has succeeded and the group includes its resources.
     pub(crate) fn included_run(&self) -> Option<&Arc<Run>> {
         (self.is_included && self.run.error().is_none()).then_some(&self.run)
@@ -329,7 +329,7 @@ struct Update<'a> {
     root: &'a Instance,
     unpublished: &'a UnpublishedParts,
     /// The former state of each part that the update may have changed.
-    former: Map<InstanceId, Option<Membership>>,
+    former: Map<InstanceId, Option<InclusionState>>,
     /// The inclusions whose runs may be outdated, by their order. Users come first, so that a part does not run for an object that was just
     /// removed.
     queue: BTreeSet<(u64, InstanceId)>,
@@ -491,7 +491,7 @@ impl Update<'_> {
     /// Records the state of a part before its first change in this update.
     fn remember(&mut self, part: InstanceId) {
         if let Entry::Vacant(entry) = self.former.entry(part) {
-            entry.insert(self.inclusions.get(part).map(Inclusion::membership));
+            entry.insert(self.inclusions.get(part).map(Inclusion::state));
         }
     }
 

@@ -1,3 +1,5 @@
+//! The status of a part. `part_state` has its state in one group, and `sources` adds the answers of the nodes.
+
 pub(super) mod part_state;
 pub(super) mod sources;
 pub(super) mod touched_keys;

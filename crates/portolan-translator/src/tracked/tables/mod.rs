@@ -1,3 +1,5 @@
+//! The model of a tracked translator.
+
 pub(super) mod edit;
 pub(super) mod rows;
 
