@@ -79,6 +79,7 @@ fn add(line: &mut ProblemJson, diagnosis: &Diagnosis) {
         reasons.push(NamedReason {
             name: diagnosis.group.clone().unwrap_or_default(),
             reason: diagnosis.reason.clone(),
+            code: None,
         });
     }
     let remedy = diagnosis
