@@ -2,10 +2,10 @@
 //! them. After a quorum of votes, the group gets snapshots that [`withhold`] these pieces.
 
 mod backends;
+mod bisection;
 #[cfg(test)]
 mod golden;
 mod probe;
-mod search;
 mod stored_piece;
 mod suspects;
 #[cfg(test)]
@@ -13,8 +13,8 @@ mod tests;
 mod units;
 
 pub(crate) use self::backends::{Withholding, empties_backend};
+pub(crate) use self::bisection::SearchState;
 pub(crate) use self::probe::Probe;
-pub(crate) use self::search::SearchState;
 pub(crate) use self::stored_piece::StoredPiece;
 pub(crate) use self::suspects::{
     Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, SharedQuorum, Suspect, Vote,

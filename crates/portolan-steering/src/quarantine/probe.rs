@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use portolan_core::{References, Snapshot, TypeUrl};
 
-use super::search::{Search, SearchState};
+use super::bisection::{Search, SearchState};
 use super::stored_piece::StoredPiece;
 use super::units::withhold;
 use crate::configuration::{STEERED, set_of};

@@ -6,7 +6,7 @@ use portolan_resources::{AddTyped, TypedResource, build};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;
 
-use super::search::{Search, SearchState};
+use super::bisection::{Search, SearchState};
 use super::stored_piece::StoredPiece;
 use super::units::withhold;
 use crate::configuration::set_of;

@@ -44,11 +44,10 @@ impl<'a> Units<'a> {
     }
 
     /// The pieces that are withheld with these ones, including them, sorted.
-    pub(crate) fn changed_members(&self, stored_pieces: Vec<StoredPiece>) -> Vec<StoredPiece> {
-        let members = self.members(&stored_pieces).into_iter();
-        members
-            .filter(|stored| self.pieces.is_changed(&stored.piece()))
-            .collect()
+    pub(crate) fn changed_in_units(&self, stored_pieces: Vec<StoredPiece>) -> Vec<StoredPiece> {
+        let mut pieces = self.all_in_units(&stored_pieces);
+        pieces.retain(|stored| self.pieces.is_changed(&stored.piece()));
+        pieces
     }
 
     /// The pieces of a piece's unit that the fallback lacks, so that withholding the piece removes them.
@@ -74,45 +73,41 @@ impl<'a> Units<'a> {
     /// Another new or changed virtual host of the same route configuration and unit. A probe has both hosts or neither.
     pub(crate) fn tied_host(&self, stored: &StoredPiece) -> Option<String> {
         let own = stored.host.as_ref()?;
-        let mut members = self.changed_members(vec![stored.clone()]).into_iter();
+        let mut changed = self.changed_in_units(vec![stored.clone()]).into_iter();
         let is_tied = |other: &StoredPiece| {
             (&other.type_url, &other.name) == (&stored.type_url, &stored.name)
                 && other.host.as_ref().is_some_and(|host| host != own)
                 && self.hashes(&other.piece())[1].is_some()
         };
-        members.find(is_tied)?.host
+        changed.find(is_tied)?.host
     }
 
-    /// A hash of the members of a piece's unit, their replacements, and the changes that can have caused the NACK.
+    /// A hash of all pieces in a piece's unit, their replacements, and the changes that can have caused the NACK.
     ///
     /// Voters must agree on it, and the quarantine ends when it changes. Otherwise a later change could add a piece to the unit that
     /// the nodes have already got, and revert it. `None` if a store left out a replacement.
     pub(crate) fn fingerprint(&self, stored: &StoredPiece) -> Option<u64> {
         let mut fields = Vec::new();
-        for member in self.members(std::slice::from_ref(stored)) {
-            if set_of(self.sides[0], &member.url()).is_pending(&member.name) {
+        for other in self.all_in_units(std::slice::from_ref(stored)) {
+            if set_of(self.sides[0], &other.url()).is_pending(&other.name) {
                 return None;
             }
-            let [old, new] = self.hashes(&member.piece());
-            let changed = new.filter(|_| member.type_url == stored.type_url);
-            fields.extend([
-                member.type_url,
-                member.name,
-                member.host.unwrap_or_default(),
-            ]);
+            let [old, new] = self.hashes(&other.piece());
+            let changed = new.filter(|_| other.type_url == stored.type_url);
+            fields.extend([other.type_url, other.name, other.host.unwrap_or_default()]);
             fields.extend([old, changed].map(|hash| hash.unwrap_or(0).to_string()));
         }
         Some(digest(fields))
     }
 
-    /// Includes the unchanged members. The order is that of pieces, on which stored fingerprints depend.
-    fn members(&self, stored_pieces: &[StoredPiece]) -> Vec<StoredPiece> {
-        let members = self
+    /// Includes the unchanged pieces. The order is that of pieces, on which stored fingerprints depend.
+    fn all_in_units(&self, stored_pieces: &[StoredPiece]) -> Vec<StoredPiece> {
+        let in_units = self
             .pieces
             .members(stored_pieces.iter().map(StoredPiece::piece));
-        let mut members: Vec<_> = members.keys().map(StoredPiece::of).collect();
-        members.sort();
-        members
+        let mut pieces: Vec<_> = in_units.keys().map(StoredPiece::of).collect();
+        pieces.sort();
+        pieces
     }
 
     fn hashes(&self, piece: &Piece) -> [Option<u64>; 2] {

@@ -14,6 +14,7 @@
 //! | a canary leaves without a successor | adds no node that existed before, times out, and names the lost canaries |
 //! | canaries or their successors leave again, three times in all | fails at once, if that is at least half of its seats and three times the rate of the other nodes |
 //! | the other nodes come and go too | tolerates as many lost canaries as their rate explains, and always one in 50 |
+//! | the other nodes all reconnect within the soak time | counts the present canaries, even if they have not soaked |
 //! | there are no other nodes | tolerates the loss of half of its canaries, because waiting protects no further node |
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -238,7 +239,8 @@ impl Turnover {
     pub(super) fn missing(&self, has_others: bool) -> usize {
         let own = self.canaries;
         let others = self.others;
-        // If no node keeps a stream for the soak time, the streams have a maximum age.
+        // If no other node keeps a stream for the soak time, the streams have a maximum age, and no canary can soak either. Fewer
+        // than three nodes could reconnect by chance. Unless most of them are present, they have left rather than reconnected.
         let have_maximum_age =
             others.steady == 0 && others.seats >= 3 && others.present > others.seats / 2;
         let filled = if have_maximum_age {

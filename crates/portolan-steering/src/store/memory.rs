@@ -4,7 +4,7 @@ use std::future::ready;
 
 use tokio::sync::watch;
 
-use super::interface::{DecisionStore, StoreError, StoreFuture};
+use super::decision_store::{DecisionStore, StoreError, StoreFuture};
 
 /// Holds decisions until the process ends. Clones share the content.
 #[derive(Clone, Default)]

@@ -1,15 +1,15 @@
 //! The stores: their interfaces and implementations, and the layout of the records.
 
-mod archives;
+mod archive_store;
+mod decision_store;
 #[cfg(feature = "disk")]
 mod disk;
-mod interface;
 mod memory;
 mod records;
 
-pub(crate) use self::archives::{ArchiveStore, Receipt, Removal, Save};
+pub(crate) use self::archive_store::{ArchiveStore, Receipt, Removal, Save};
+pub use self::decision_store::{DecisionStore, StoreError, StoreFuture};
 #[cfg(feature = "disk")]
 pub use self::disk::DiskStore;
-pub use self::interface::{DecisionStore, StoreError, StoreFuture};
 pub use self::memory::MemoryStore;
 pub(crate) use self::records::{Found, Need, Record, Records, Upload};

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::interface::{DecisionStore, StoreError, StoreFuture};
+use super::decision_store::{DecisionStore, StoreError, StoreFuture};
 use crate::archive::{Archive, Encoder, Secrets, decode};
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, ConfigId, digest};

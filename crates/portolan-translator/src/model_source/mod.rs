@@ -4,7 +4,7 @@ mod feed;
 mod follower;
 mod polled;
 mod read_requests;
-mod reads;
+mod read_sources;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ pub use self::feed::Feed;
 pub use self::follower::Follower;
 pub(crate) use self::follower::ShownFollower;
 pub use self::polled::Polled;
-pub use self::reads::ReadError;
+pub use self::read_sources::ReadError;
 pub use self::status::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
 

@@ -20,7 +20,7 @@ pub struct SourceStatus {
     pub(super) confirmed_at: SystemTime,
     /// The time up to which the last result, valid or not, has each change of the source.
     pub(super) read: Instant,
-    /// The newest [request](super::reads) that the last result answers. `None` for a source that does not read on request.
+    /// The newest [request](super::read_sources) that the last result answers. `None` for a source that does not read on request.
     pub(super) answered: Option<u64>,
     /// The only groups that the invalid content holds back.
     pub(super) groups: Option<Arc<[String]>>,

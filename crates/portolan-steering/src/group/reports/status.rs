@@ -141,7 +141,7 @@ fn withheld_with(state: &GroupState, suspect: &Suspect) -> Option<Vec<String>> {
     let fallback = state.archive.filled(suspect.fallback?)?;
     let piece = &suspect.finding.piece;
     let units = Units::new(&served, &fallback, &*state.settings.references);
-    let members = units.changed_members(vec![piece.clone()]);
+    let members = units.changed_in_units(vec![piece.clone()]);
     let others = members.iter().filter(|member| !member.overlaps(piece));
     Some(others.take(MAX_LISTED).map(ToString::to_string).collect())
 }

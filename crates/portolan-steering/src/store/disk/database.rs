@@ -12,7 +12,7 @@ use super::files::Files;
 use super::log::{self, Log};
 use super::schema;
 use crate::archive::{Archive, ContentReader};
-use crate::store::archives::{Removal, Save};
+use crate::store::archive_store::{Removal, Save};
 
 /// A process confirms this often that it serves its groups. After three such times, it counts as stopped.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(20);

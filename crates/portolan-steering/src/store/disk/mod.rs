@@ -1,4 +1,4 @@
-//! The store in an SQLite file.
+//! The store in an SQLite file. At the start, `store` reports an empty or damaged file, and `repair` rebuilds a damaged one.
 
 mod contents;
 mod database;

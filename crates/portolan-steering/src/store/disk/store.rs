@@ -16,7 +16,7 @@ use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
 use super::waited::Waited;
 use super::writer::Writer;
-use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
+use crate::store::archive_store::{ArchiveStore, Receipt, Restored, Save};
 use crate::store::{DecisionStore, StoreError, StoreFuture};
 
 /// The time between two checks for decisions of other processes.

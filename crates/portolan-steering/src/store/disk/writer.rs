@@ -12,7 +12,7 @@ use portolan_core::internal::{lock, unpoisoned};
 use tokio::runtime::Handle;
 
 use super::database::{Database, HEARTBEAT, Write};
-use crate::store::archives::Save;
+use crate::store::archive_store::Save;
 
 /// After this time without progress, the thread counts as hanging. It gets no more work, and a shutdown no longer waits for it.
 const HANGS: Duration = Duration::from_secs(10);

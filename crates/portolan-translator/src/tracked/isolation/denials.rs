@@ -1,4 +1,4 @@
-//! Finds the pieces that the findings of the checks concern.
+//! Finds the pieces that the findings of the checks concern. A duplicate domain or match stays with the piece that had it first.
 //!
 //! For example, a finding at `virtual_hosts[3].routes[0]` of a route configuration reports a missing cluster. It denies the fourth
 //! virtual host. If this host has not changed, the edit must have removed the cluster, so this removal is recorded as the cause.

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::lock;
 use tokio::sync::Notify;
 
-use super::interface::StoreError;
+use super::decision_store::StoreError;
 use crate::archive::{Archive, Secrets};
 
 pub(crate) trait ArchiveStore: Debug + Send + Sync {

@@ -1,3 +1,5 @@
+//! Chooses the pieces of each probe. `probe` sends them to a stream, and reads its answers.
+
 use std::mem;
 
 use super::stored_piece::StoredPiece;
