@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use portolan_core::REDACTED;
 use portolan_resources::keys::without_keys;
 
+use crate::model::path::unescape;
 use crate::{Explanation, HttpRequest};
 
 /// The text of a matcher without keys, as the fleet page would show it, and without the values of credentials.
@@ -59,7 +60,7 @@ const CREDENTIAL_PARTS: [&str; 11] = [
 const CREDENTIAL_WORDS: [&str; 6] = ["auth", "key", "pass", "pwd", "sid", "sig"];
 
 pub(crate) fn is_credential(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
+    let name = unescape(name).to_ascii_lowercase();
     let mut words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     CREDENTIAL_PARTS.iter().any(|part| name.contains(part))
         || words.any(|word| CREDENTIAL_WORDS.contains(&word))

@@ -182,6 +182,8 @@ fn check_host(host: &HostRoutes, budget: &Budget, found: &mut Vec<(String, Strin
         purpose: Purpose::Proof,
         defaults: &defaults,
         avoids_doubt: false,
+        has_one_target: false,
+        repeats_headers: true,
         budget,
     };
     for (at, rule) in index

@@ -18,6 +18,7 @@ use super::routing::{Routed, weighted};
 use super::settings;
 use super::way::{Detail, Way, named};
 use crate::RequestOutcome;
+use crate::model::digest;
 use crate::model::readers::{OpaqueReader, Stage};
 use crate::model::regex;
 use crate::model::rule::uri_template;
@@ -34,7 +35,8 @@ impl Way<'_> {
             self.out.settings = settings::of(routed);
             let conditions = route.r#match.as_ref().map(|own| own.encode_to_vec());
             let inputs = &mut self.out.inputs;
-            inputs.add_name(Part::Route, &route.name, &conditions);
+            inputs.route_match = Some(digest(&conditions));
+            inputs.add_name(Part::Route, &route.name);
             inputs.readers.extend(readers_in_routes(routed));
         }
         if [
@@ -95,6 +97,9 @@ impl Way<'_> {
         let route = &routed.host.routes[routed.at];
         let code = usize::try_from(action.cluster_not_found_response_code).ok();
         let mut if_missing = code.and_then(|at| [503, 404, 500].get(at).copied());
+        if self.detail == Detail::Settings {
+            self.add_readers_of_possible_clusters(action);
+        }
         let clusters = match &action.cluster_specifier {
             Some(ClusterSpecifier::Cluster(name)) => vec![(name.clone(), 1)],
             Some(ClusterSpecifier::WeightedClusters(all))
@@ -145,6 +150,24 @@ impl Way<'_> {
         self.forward_to(&clusters, if_missing);
         if self.out.outcome == RequestOutcome::Forward {
             (self.out.path, self.out.authority) = (path, authority);
+        }
+    }
+
+    /// One request stands for all of its route, and the others can reach further clusters.
+    fn add_readers_of_possible_clusters(&mut self, action: &RouteAction) {
+        let readers = &mut self.out.inputs.readers;
+        match &action.cluster_specifier {
+            Some(ClusterSpecifier::Cluster(_)) | None => {}
+            Some(ClusterSpecifier::WeightedClusters(all)) => {
+                for cluster in &all.clusters {
+                    if !cluster.cluster_header.is_empty() {
+                        readers.extend(self.evaluator.reader_in_any_cluster());
+                    } else if !all.runtime_key_prefix.is_empty() {
+                        readers.extend(self.evaluator.readers_in_cluster(&cluster.name));
+                    }
+                }
+            }
+            Some(_) => readers.extend(self.evaluator.reader_in_any_cluster()),
         }
     }
 

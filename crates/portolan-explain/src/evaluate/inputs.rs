@@ -1,7 +1,5 @@
 //! The parts of a way that filters can read, and that no other part of an explanation compares.
 
-use std::hash::Hash;
-
 use crate::model::digest;
 use crate::model::filter_use::FilterUse;
 use crate::model::readers::OpaqueReader;
@@ -10,6 +8,8 @@ use crate::model::readers::OpaqueReader;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FilterInputs {
     pub(crate) names: Vec<PartName>,
+    /// The digest of the `match` of the request's route.
+    pub(crate) route_match: Option<u64>,
     /// The digest of the authority and the path after normalization, and before the route's rewrite.
     pub(crate) spelling: Option<u64>,
     /// The filters that the same request meets if it asks for an upgrade.
@@ -30,16 +30,13 @@ pub(crate) enum Part {
 pub(crate) struct PartName {
     pub(crate) part: Part,
     pub(crate) name: u64,
-    /// The digest of the conditions that lead to the part. With the same conditions, another name is a rename.
-    pub(crate) conditions: u64,
 }
 
 impl FilterInputs {
-    pub(super) fn add_name(&mut self, part: Part, name: &str, conditions: &impl Hash) {
+    pub(super) fn add_name(&mut self, part: Part, name: &str) {
         self.names.push(PartName {
             part,
             name: digest(&name),
-            conditions: digest(conditions),
         });
     }
 }

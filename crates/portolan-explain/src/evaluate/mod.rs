@@ -41,6 +41,8 @@ pub struct Evaluator {
     tables: HashMap<String, OnceLock<Option<RouteTable>>>,
     /// Those of the clusters that a comparison has reached.
     cluster_readers: Mutex<HashMap<String, Vec<OpaqueReader>>>,
+    /// The one that sees the most, among those of all clusters.
+    widest_reader: OnceLock<Option<OpaqueReader>>,
     external_clusters: BTreeSet<String>,
     harmless_filters: BTreeSet<String>,
     compiled: CompiledBytes,
@@ -63,6 +65,7 @@ impl Evaluator {
                 .map(|table| (table.name().to_string(), OnceLock::new()))
                 .collect(),
             cluster_readers: Mutex::default(),
+            widest_reader: OnceLock::new(),
             external_clusters: BTreeSet::new(),
             harmless_filters: BTreeSet::new(),
             compiled: CompiledBytes::default(),
@@ -74,6 +77,7 @@ impl Evaluator {
     #[must_use]
     pub fn with_external_cluster(mut self, name: impl Into<String>) -> Self {
         self.external_clusters.insert(name.into());
+        self.widest_reader = OnceLock::new();
         self
     }
 
@@ -139,6 +143,18 @@ impl Evaluator {
         let mut known = locked.unwrap_or_else(PoisonError::into_inner);
         let find = || OpaqueReader::in_cluster(name, &self.snapshot);
         known.entry(name.to_owned()).or_insert_with(find).clone()
+    }
+
+    fn reader_in_any_cluster(&self) -> Option<OpaqueReader> {
+        let find = || {
+            let mut names = self.external_clusters.clone();
+            if let Some(clusters) = self.snapshot.set(&CLUSTER) {
+                names.extend(clusters.iter().map(|cluster| cluster.name().to_string()));
+            }
+            let readers = names.iter().flat_map(|name| self.readers_in_cluster(name));
+            readers.max_by_key(|reader| reader.stage)
+        };
+        self.widest_reader.get_or_init(find).clone()
     }
 
     pub(crate) fn is_harmless(&self, filter: &str) -> bool {

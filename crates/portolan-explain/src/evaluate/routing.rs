@@ -100,9 +100,7 @@ impl<'a> Way<'a> {
         let host = &table.hosts[at];
         self.out.virtual_host = named(&host.name);
         if self.detail == Detail::Settings {
-            self.out
-                .inputs
-                .add_name(Part::Host, &host.name, &host.domains);
+            self.out.inputs.add_name(Part::Host, &host.name);
         }
         self.step("virtual host", &host.name, Some(&host.place));
         if host.config.require_tls() != TlsRequirementType::None && request.scheme != "https" {

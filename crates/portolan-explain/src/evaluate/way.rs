@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::mem::take;
 
-use prost::Message as _;
-
 use super::inputs::Part;
 use super::{Arrival, Evaluator, ListenerChoice};
 use crate::budget::Budget;
@@ -230,12 +228,8 @@ impl<'a> Way<'a> {
         self.step("filter chain", chain.title(), Some(&chain.place));
         if self.detail == Detail::Settings {
             let inputs = &mut self.out.inputs;
-            inputs.add_name(Part::Listener, &listener.place.name, &listener.addresses);
-            inputs.add_name(
-                Part::Chain,
-                &chain.config.name,
-                &chain.matcher.encode_to_vec(),
-            );
+            inputs.add_name(Part::Listener, &listener.place.name);
+            inputs.add_name(Part::Chain, &chain.config.name);
         }
         let content = chain.content(&self.evaluator.snapshot);
         if self.detail == Detail::Settings {

@@ -82,6 +82,22 @@ fn canonical_segment(segment: &str) -> Option<String> {
     Some(result)
 }
 
+/// Replaces each escape with its character.
+pub(crate) fn unescape(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        if let Some(byte) = escaped(part) {
+            result.push(char::from(byte));
+            result.push_str(&part[2..]);
+        } else {
+            result.push('%');
+            result.push_str(part);
+        }
+    }
+    result
+}
+
 fn escaped(digits: &str) -> Option<u8> {
     let digits = digits.get(..2).filter(|digits| !digits.starts_with('+'))?;
     u8::from_str_radix(digits, 16).ok()

@@ -39,7 +39,7 @@ pub(crate) struct HostRoutes {
     /// Without the three fields above.
     pub(crate) config: VirtualHost,
     pub(crate) place: FieldPlace,
-    ignores_parameters: bool,
+    pub(crate) ignores_parameters: bool,
     rules: OnceLock<RuleIndex>,
 }
 

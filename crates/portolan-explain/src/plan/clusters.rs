@@ -10,7 +10,10 @@ use portolan_types::envoy::config::cluster::v3::Cluster;
 use prost::Message as _;
 
 use super::ImpactSearch;
+use super::inputs::reader_of_names;
 use super::reach::changed_names;
+use crate::Explanation;
+use crate::evaluate::inputs::Part;
 use crate::model::readers::has_opaque_part;
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
@@ -18,6 +21,7 @@ const MAX_NAMED: usize = 20;
 
 const EDS_CLUSTER_CONFIG: u32 = 3;
 const SERVICE_NAME: u32 = 2;
+const METADATA: u32 = 25;
 
 /// The settings that choose an endpoint or connect to it. No filter of the cluster is among them.
 const ABOUT_ENDPOINTS: [&str; 13] = [
@@ -37,8 +41,26 @@ const ABOUT_ENDPOINTS: [&str; 13] = [
 ];
 
 impl ImpactSearch<'_> {
+    pub(super) fn note_readers_of_metadata(&self, ways: [&Explanation; 2]) {
+        for cluster in &ways[1].clusters {
+            if self.other_metadata.contains(cluster)
+                && let Some(reader) = reader_of_names(ways, Part::Chain)
+            {
+                let mut readers = self.metadata_readers.borrow_mut();
+                readers
+                    .entry(cluster.clone())
+                    .or_insert_with(|| reader.to_owned());
+            }
+        }
+    }
+
     /// An upstream filter can deny requests as any other filter does, so its change must not pass as one of a cluster's settings.
     pub(super) fn note_filters_of_clusters(&mut self) {
+        for (cluster, reader) in self.metadata_readers.take() {
+            self.gap(format!(
+                "cluster {cluster} has other metadata, which {reader} can read"
+            ));
+        }
         let [old, new] = self.sides.map(|side| &side.snapshot);
         for name in changed_names(old, new, &CLUSTER) {
             let sides = [old, new].map(|side| side.lookup(&CLUSTER, &name).present());
@@ -56,6 +78,21 @@ impl ImpactSearch<'_> {
             }
         }
     }
+}
+
+pub(super) fn with_other_metadata(old: &Snapshot, new: &Snapshot) -> HashSet<String> {
+    let mut names = HashSet::new();
+    for name in changed_names(old, new, &CLUSTER) {
+        let sides = [old, new].map(|side| side.lookup(&CLUSTER, &name).present());
+        if let [Some(before), Some(after)] = sides
+            && protobuf::repeated(&before.body(), METADATA).ne(protobuf::repeated(&after.body(), METADATA))
+            // The entries of a map can have any order.
+            && changed_settings(before, after).contains(&"metadata")
+        {
+            names.insert(name.to_string());
+        }
+    }
+    names
 }
 
 /// A line for each changed cluster, such as `web: connect_timeout, endpoints`. The last line can count the rest.

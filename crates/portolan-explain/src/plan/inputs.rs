@@ -97,22 +97,17 @@ fn of_spelling(sides: [&Explanation; 2]) -> Option<InputChange> {
 }
 
 fn of_part_names(sides: [&Explanation; 2]) -> Option<InputChange> {
-    let mut changes = Vec::new();
     for (old, new) in sides[0].inputs.names.iter().zip(&sides[1].inputs.names) {
         if old.name != new.name
             && let Some(reader) = reader_of_names(sides, new.part)
         {
-            // Each new route takes requests from one with another name, which must not make each such plan unknown.
-            let kind = if old.conditions == new.conditions {
-                RequestChangeKind::Unknown
-            } else {
-                RequestChangeKind::FilterConfig
-            };
-            let clause = format!("{reader} can read the other name of {}", new.part.title());
-            changes.push(InputChange { kind, clause });
+            return Some(InputChange {
+                kind: RequestChangeKind::Unknown,
+                clause: format!("{reader} can read the other name of {}", new.part.title()),
+            });
         }
     }
-    changes.into_iter().min_by_key(|change| change.kind)
+    None
 }
 
 fn of_settings(sides: [&Explanation; 2]) -> Option<InputChange> {
@@ -136,10 +131,8 @@ fn of_setting(sides: [&Explanation; 2], setting: &str) -> Option<InputChange> {
     } else {
         reader_of_names(sides, Part::Route)
     };
-    // As for names, a new route must not make each plan unknown.
     let (kind, reader) = match opaque {
-        Some(reader) if is_same_route(sides) => (RequestChangeKind::Unknown, reader),
-        Some(reader) => (RequestChangeKind::FilterConfig, reader),
+        Some(reader) => (RequestChangeKind::Unknown, reader),
         None if is_applied_by_router => return None,
         None if field == OTHER_OVERRIDES => (
             RequestChangeKind::FilterConfig,
@@ -154,16 +147,7 @@ fn of_setting(sides: [&Explanation; 2], setting: &str) -> Option<InputChange> {
     Some(InputChange { kind, clause })
 }
 
-/// Whether the request meets a route with the same conditions on both sides.
-fn is_same_route(sides: [&Explanation; 2]) -> bool {
-    let [old, new] = sides.map(|side| {
-        let route = side.inputs.names.iter().find(|own| own.part == Part::Route);
-        route.map(|route| route.conditions)
-    });
-    old == new
-}
-
-fn reader_of_names(sides: [&Explanation; 2], part: Part) -> Option<&str> {
+pub(super) fn reader_of_names(sides: [&Explanation; 2], part: Part) -> Option<&str> {
     let mut found = filter_that_sees(sides, Sight::Names);
     // The filters of a connection see no route.
     if found.is_none() && matches!(part, Part::Listener | Part::Chain) {

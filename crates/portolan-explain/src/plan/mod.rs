@@ -14,6 +14,7 @@ mod filters;
 mod hosts;
 mod inputs;
 mod reach;
+mod requests;
 mod routes;
 mod unmodelled;
 mod unread;
@@ -102,15 +103,20 @@ impl Evaluator {
     pub fn compare(&self, new: &Self) -> Impact {
         let clusters = changed_names(&self.snapshot, &new.snapshot, &CLUSTER).into_iter();
         let clusters = clusters.filter(|name| self.has_cluster(name) != new.has_cluster(name));
+        let other_metadata = clusters::with_other_metadata(&self.snapshot, &new.snapshot);
+        let clusters = clusters.map(|name| name.to_string());
         let mut search = ImpactSearch {
             sides: [self, new],
             budget: &Budget::new(STEPS, &CompiledBytes::default()),
-            changed_clusters: clusters.map(|name| name.to_string()).collect(),
+            changed_clusters: clusters.chain(other_metadata.iter().cloned()).collect(),
+            other_metadata,
+            metadata_readers: RefCell::default(),
             changed_names: OnceCell::new(),
             compared: HashSet::new(),
             reported: HashSet::new(),
             found: BTreeMap::new(),
             differing_probes: 0,
+            minor_pairs: 0,
             shown_edits: HashSet::new(),
             incidental: Vec::new(),
             incidental_edits: HashSet::new(),
@@ -154,8 +160,11 @@ struct ImpactSearch<'a> {
     /// The old and the new configuration, as in all pairs of this module.
     sides: [&'a Evaluator; 2],
     budget: &'a Budget,
-    /// The clusters that only one side has.
+    /// The clusters that only one side has, and those with other metadata.
     changed_clusters: HashSet<String>,
+    other_metadata: HashSet<String>,
+    /// For each cluster with other metadata, a part of a request's way that can read it.
+    metadata_readers: RefCell<BTreeMap<String, String>>,
     /// Computed for the first listener that the search leaves out.
     changed_names: OnceCell<ChangedNames>,
     /// The digests of the pairs of route configurations with their surroundings. Many chains can share one.
@@ -164,6 +173,9 @@ struct ImpactSearch<'a> {
     found: BTreeMap<RequestChangeKind, Vec<RequestChange>>,
     /// The number of probes that have found a change, listed or not.
     differing_probes: usize,
+    /// The number of pairs of routes that only a repeated header reaches, and that open nothing. Each new route for one more value
+    /// of a header makes some, so they are a gap only if their virtual host shows no change.
+    minor_pairs: usize,
     /// The edits of filters that a found change shows, each with its port.
     shown_edits: HashSet<(u16, u64)>,
     /// The incidental changes wait until the end, because a better example can show their edits.
@@ -185,6 +197,7 @@ impl ImpactSearch<'_> {
         self.harmless_filters
             .borrow_mut()
             .extend(relied_on.cloned());
+        self.note_readers_of_metadata([both[0].assumed(), both[1].assumed()]);
         both
     }
 

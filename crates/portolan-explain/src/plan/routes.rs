@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
+use portolan_core::well_known::CLUSTER;
 use portolan_types::envoy::config::route::v3::redirect_action::PathRewriteSpecifier;
 use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::route_action::{
@@ -13,13 +14,17 @@ use portolan_types::envoy::config::route::v3::{Route, RouteMatch};
 use prost::Message as _;
 
 use super::ImpactSearch;
+use super::requests::{defaults_of, request_of, spellings, variants, with_path};
 use crate::evaluate::rewrites_of;
+use crate::model::digest;
 use crate::model::intake::METHODS;
 use crate::model::rule::{Clause, RouteRule, Subject};
 use crate::model::table::{HostRoutes, RuleIndex};
 use crate::model::text::TextTest;
-use crate::search::{Purpose, RequestSample, Solution, Solver};
-use crate::{HttpRequest, RequestChangeKind};
+use crate::search::{Purpose, Solution, Solver};
+use crate::{HttpRequest, RequestChangeKind, RequestOutcome};
+
+const REPEATED_HEADER: &str = "which only a request with a repeated header can meet";
 
 /// The virtual hosts that one authority meets.
 pub(super) struct HostPair<'a> {
@@ -97,6 +102,8 @@ impl ImpactSearch<'_> {
         };
         let before = whole(self);
         let is_one_sided = pair.hosts.iter().any(Option::is_none);
+        let differing_before = self.differing_probes;
+        let minor_before = self.minor_pairs;
         for positions in pairs {
             if self.budget.is_spent() || (is_one_sided && whole(self) > before) {
                 return;
@@ -107,6 +114,9 @@ impl ImpactSearch<'_> {
                 [0, 1].map(|side| routes[side].get(positions[side])),
                 positions,
             );
+        }
+        if self.minor_pairs > minor_before && self.differing_probes == differing_before {
+            self.leave_out(pair, REPEATED_HEADER);
         }
     }
 
@@ -143,17 +153,44 @@ impl ImpactSearch<'_> {
                 purpose: Purpose::Witness,
                 defaults: &defaults,
                 avoids_doubt,
+                has_one_target: true,
+                repeats_headers: false,
                 budget,
             };
             solver.solve(wanted, &earlier)
         };
+        let mut hosts = pair.hosts.iter().flatten();
+        let ignores_parameters = hosts.any(|host| host.ignores_parameters);
+        let is_impossible = |repeats_headers| {
+            let solver = Solver {
+                purpose: Purpose::Proof,
+                defaults: &defaults,
+                avoids_doubt: false,
+                has_one_target: !ignores_parameters,
+                repeats_headers,
+                budget,
+            };
+            matches!(solver.solve(&wanted, &earlier), Solution::Impossible(_))
+        };
         let mut solution = solve(&wanted, true);
+        if matches!(solution, Solution::Impossible(_)) && is_impossible(true) {
+            return;
+        }
         if !matches!(solution, Solution::Found(_)) {
             solution = solve(&wanted, false);
         }
         let mut samples = match solution {
             Solution::Found(sample) => vec![sample],
-            Solution::Impossible(_) => return,
+            Solution::Impossible(_) if !is_impossible(false) => {
+                return self.leave_out(pair, "which only an unusual request can meet");
+            }
+            Solution::Impossible(_) if can_open(routes) => {
+                return self.leave_out(pair, REPEATED_HEADER);
+            }
+            Solution::Impossible(_) => {
+                self.minor_pairs += 1;
+                return;
+            }
             Solution::Undecided | Solution::OverLimit => {
                 return self.leave_out(pair, "whose matchers are too complex");
             }
@@ -170,6 +207,10 @@ impl ImpactSearch<'_> {
         let Some(first) = requests.first().cloned() else {
             return self.leave_out(pair, "for which it has no request");
         };
+        // The solver knows neither the domains nor the normalization, and takes the parameters apart from `:path`.
+        if self.misses_routes(&first, pair, routes) {
+            self.leave_out(pair, "for which it has no request");
+        }
         if !pair.filter_paths.is_empty() {
             // The shortest path of a JWT rule can be exempted by an earlier rule.
             let below = requests
@@ -177,6 +218,7 @@ impl ImpactSearch<'_> {
                 .map(|request| with_path(request, |path| format!("{path}/x")));
             requests.extend(below.skip(1).collect::<Vec<_>>());
         }
+        requests.extend(self.with_cluster_headers(&first, routes));
         // Variants can meet other routes. They are tried only if the plain requests show no effect.
         let rewrites = routes.map(|route| route.map(rewrites_of));
         let shows_effect = |request: &HttpRequest| match self.judge(request.clone(), false) {
@@ -196,6 +238,55 @@ impl ImpactSearch<'_> {
         }
         self.probe(requests, true);
         self.probe(other_spellings, false);
+    }
+
+    /// Whether a request certainly meets another route on one side.
+    fn misses_routes(
+        &self,
+        request: &HttpRequest,
+        pair: &HostPair<'_>,
+        routes: [Option<&Route>; 2],
+    ) -> bool {
+        for (side, explanation) in self.follow(request).iter().enumerate() {
+            let way = explanation.assumed();
+            let met = way.inputs.route_match;
+            let has_passed_routes = met.is_some() || way.outcome == RequestOutcome::NoRoute;
+            let matcher = routes[side]
+                .map(|route| digest(&route.r#match.as_ref().map(RouteMatch::encode_to_vec)));
+            let host = pair.hosts[side].map_or("", |host| &host.name);
+            let is_in_host = way.virtual_host.as_deref().unwrap_or_default() == host;
+            if has_passed_routes && (met != matcher || !is_in_host) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Without its header, a route with `cluster_header` serves nothing. These requests name any cluster, and each changed one.
+    fn with_cluster_headers(
+        &self,
+        request: &HttpRequest,
+        routes: [Option<&Route>; 2],
+    ) -> Vec<HttpRequest> {
+        let mut requests = Vec::new();
+        for route in routes.into_iter().flatten() {
+            if let Some(Action::Route(action)) = &route.action
+                && let Some(ClusterSpecifier::ClusterHeader(header)) = &action.cluster_specifier
+                && request
+                    .values(&header.to_ascii_lowercase())
+                    .next()
+                    .is_none()
+            {
+                let all = self.sides[1].snapshot.set(&CLUSTER);
+                let any =
+                    all.and_then(|set| set.iter().map(|cluster| cluster.name().to_string()).min());
+                let names: BTreeSet<_> = self.changed_clusters.iter().chain(&any).collect();
+                for name in names {
+                    requests.extend(request.clone().with_header(header, name).ok());
+                }
+            }
+        }
+        requests
     }
 
     fn needs_other_method(&self, rule: &RouteRule) -> bool {
@@ -220,13 +311,31 @@ impl ImpactSearch<'_> {
         };
         match &action.cluster_specifier {
             Some(ClusterSpecifier::Cluster(name)) => self.changed_clusters.contains(name),
-            Some(ClusterSpecifier::WeightedClusters(all)) => all
-                .clusters
-                .iter()
-                .any(|cluster| self.changed_clusters.contains(&cluster.name)),
-            _ => false,
+            Some(ClusterSpecifier::WeightedClusters(all))
+                if all
+                    .clusters
+                    .iter()
+                    .all(|cluster| cluster.cluster_header.is_empty()) =>
+            {
+                all.clusters
+                    .iter()
+                    .any(|cluster| self.changed_clusters.contains(&cluster.name))
+            }
+            // The route can choose any cluster.
+            Some(_) => !self.changed_clusters.is_empty(),
+            None => false,
         }
     }
+}
+
+/// Whether a request that moves from the first route to the second can escape a denial or a filter.
+fn can_open(routes: [Option<&Route>; 2]) -> bool {
+    let [Some(old), Some(new)] = routes else {
+        return false;
+    };
+    let was_forwarded = matches!(old.action, Some(Action::Route(_)));
+    old.typed_per_filter_config != new.typed_per_filter_config
+        || (!was_forwarded && old.action != new.action)
 }
 
 /// The longest list of routes that have the same `match` and the same order on both sides.
@@ -316,147 +425,4 @@ fn rewrite_regexes(route: &Route) -> Vec<&str> {
         .flatten()
         .filter_map(|rewrite| Some(rewrite.pattern.as_ref()?.regex.as_str()))
         .collect()
-}
-
-fn defaults_of(request: &HttpRequest) -> RequestSample {
-    let scheme = if request.is_tls { "https" } else { "http" };
-    let mut defaults = RequestSample::new(&request.authority(), scheme);
-    for (name, value) in request.headers.iter().filter(|(name, _)| name != "host") {
-        defaults.set(Subject::Header(name.clone()), value);
-    }
-    defaults
-}
-
-/// `None` if a client cannot send the values.
-fn request_of(
-    sample: &RequestSample,
-    defaults: &RequestSample,
-    base: &HttpRequest,
-) -> Option<HttpRequest> {
-    let mut request = base.clone();
-    let mut query = Vec::new();
-    let mut cookies = Vec::new();
-    for (subject, values) in sample
-        .0
-        .iter()
-        .filter(|(subject, values)| defaults.values(subject) != &values[..])
-    {
-        let value = str::from_utf8(values.first()?).ok()?;
-        match subject {
-            Subject::Path | Subject::PathWithParameters => value.clone_into(&mut request.target),
-            Subject::Query(name) => query.push(format!("{name}={value}")),
-            Subject::Cookie(name) => cookies.push(format!("{name}={value}")),
-            Subject::Header(name) if name == ":method" => {
-                request = request.with_method(value).ok()?
-            }
-            Subject::Header(name) => {
-                let name = match name.as_str() {
-                    ":authority" => "host",
-                    ":scheme" => "x-forwarded-proto",
-                    name => name,
-                };
-                request.headers.retain(|(other, _)| other != name);
-                request = request.with_header(name, value).ok()?;
-            }
-        }
-    }
-    if !cookies.is_empty() {
-        request = request.with_header("cookie", &cookies.join("; ")).ok()?;
-    }
-    if !query.is_empty() {
-        request.target = format!("{}?{}", request.target, query.join("&"));
-    }
-    request
-        .target
-        .bytes()
-        .all(|byte| byte.is_ascii_graphic() && byte != b'#')
-        .then_some(request)
-}
-
-fn with_path(request: &HttpRequest, change: impl FnOnce(&str) -> String) -> HttpRequest {
-    let target = &request.target;
-    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
-    HttpRequest {
-        target: change(path) + query,
-        ..request.clone()
-    }
-}
-
-/// Requests with the parts that actions read: the rest of a path, a query, the scheme, and named headers.
-fn variants(request: &HttpRequest, routes: [Option<&Route>; 2]) -> Vec<HttpRequest> {
-    let mut all = ["x", "/x"]
-        .map(|rest| with_path(request, |path| format!("{path}{rest}")))
-        .to_vec();
-    let mark = if request.target.contains('?') {
-        '&'
-    } else {
-        '?'
-    };
-    all.push(HttpRequest {
-        target: format!("{}{mark}x=1", request.target),
-        ..request.clone()
-    });
-    let mut headers = vec![(
-        "x-forwarded-proto",
-        if request.is_tls { "http" } else { "https" },
-    )];
-    for route in routes.into_iter().flatten() {
-        if let Some(Action::Route(action)) = &route.action
-            && let Some(HostRewriteSpecifier::HostRewriteHeader(name)) =
-                &action.host_rewrite_specifier
-        {
-            headers.push((name, "x"));
-        }
-    }
-    let headers = headers
-        .into_iter()
-        .filter(|(name, _)| request.values(name).next().is_none());
-    all.extend(headers.filter_map(|(name, value)| request.clone().with_header(name, value).ok()));
-    all
-}
-
-/// Other ways to write a request, which normalization removes or rejects.
-fn spellings(request: &HttpRequest) -> Vec<HttpRequest> {
-    let changes: [fn(&str) -> String; 7] = [
-        |path| format!("/{path}"),
-        |path| format!("/x/..{path}"),
-        |path| format!("{path};x"),
-        |path| format!("{path}%2Fx"),
-        |path| format!("/{}", path[1..].replacen('/', "%2F", 1)),
-        |path| format!("/{}", path[1..].replacen('/', ";x/", 1)),
-        |path| {
-            path.as_bytes().get(1).map_or_else(
-                || "/%78".to_owned(),
-                |first| format!("/%{first:02X}{}", &path[2..]),
-            )
-        },
-    ];
-    let mut all = changes.map(|change| with_path(request, change)).to_vec();
-    let authority = request.authority();
-    let port = request.port();
-    let mut bare = request.clone();
-    bare.headers.retain(|(name, _)| name != "host");
-    let authorities = [
-        format!("{authority}:{port}"),
-        format!("{authority}:1"),
-        format!("{authority}."),
-    ];
-    all.extend(
-        authorities
-            .iter()
-            .filter_map(|authority| bare.clone().with_header("host", authority).ok()),
-    );
-    let headers = [
-        ("x_y", "1"),
-        (
-            "x-forwarded-proto",
-            if request.is_tls { "http" } else { "https" },
-        ),
-    ];
-    all.extend(
-        headers
-            .iter()
-            .filter_map(|(name, value)| request.clone().with_header(name, value).ok()),
-    );
-    all
 }

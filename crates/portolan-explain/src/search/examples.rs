@@ -21,25 +21,33 @@ pub(super) struct Examples {
     pub(super) is_complete: bool,
 }
 
+#[derive(Clone)]
+pub(super) struct Acceptor {
+    pub(super) automaton: NFA,
+    /// Whether it reads a text only up to the first `?`, as a matcher of the path does.
+    pub(super) stops_at_query: bool,
+}
+
 struct Product<'a> {
-    automata: &'a [NFA],
+    automata: &'a [Acceptor],
     budget: &'a Budget,
     is_exact: bool,
 }
 
 /// Only looks at texts that the first `required` automata accept. Earlier bytes of the alphabet are preferred.
 pub(super) fn examples(
-    automata: &[NFA],
+    automata: &[Acceptor],
     required: usize,
     alphabet: &[u8],
     budget: &Budget,
 ) -> Examples {
     let mut classes = HashSet::new();
     let class = |byte: u8| {
-        automata
+        let classes: Vec<_> = automata
             .iter()
-            .map(|automaton| automaton.byte_classes().get(byte))
-            .collect::<Vec<_>>()
+            .map(|own| own.automaton.byte_classes().get(byte))
+            .collect();
+        (classes, byte == b'?')
     };
     let alphabet: Vec<_> = alphabet
         .iter()
@@ -53,13 +61,14 @@ pub(super) fn examples(
     };
     let starts = (0..)
         .zip(automata)
-        .map(|(at, automaton)| (at, automaton.start_anchored()));
+        .map(|(at, own)| (at, own.automaton.start_anchored()));
     let start = product.close(starts.collect(), true, false);
     let mut seen = HashSet::new();
     let mut queue = VecDeque::from([(start, Vec::new())]);
     let mut results = HashSet::new();
     let mut texts = Vec::new();
     let mut stored = 0;
+    let has_stops = alphabet.contains(&b'?') && automata.iter().any(|own| own.stops_at_query);
     let has_required =
         |present: &BTreeSet<u32>| (0..).take(required).all(|at| present.contains(&at));
     while let Some((set, text)) = queue.pop_front() {
@@ -78,15 +87,19 @@ pub(super) fn examples(
             texts.push(text.clone());
         }
         for &byte in &alphabet {
-            let next = product.advance(&set, byte);
+            let is_in_query = has_stops && (byte == b'?' || text.contains(&b'?'));
+            let next = if is_in_query {
+                product.advance_in_query(&set, byte)
+            } else {
+                product.advance(&set, byte)
+            };
             // Closing is the expensive part, so hopeless sets leave before it.
             if !has_required(&next.iter().map(|(at, _)| *at).collect()) {
                 continue;
             }
             let next = product.close(next, false, false);
-            if !seen.contains(&next) {
+            if seen.insert((next.clone(), is_in_query)) {
                 stored += next.len() + text.len() / 8 + 8;
-                seen.insert(next.clone());
                 queue.push_back((next, [&text[..], &[byte]].concat()));
             }
         }
@@ -99,7 +112,18 @@ pub(super) fn examples(
 
 impl Product<'_> {
     fn state(&self, (at, id): (u32, StateID)) -> &State {
-        self.automata[at as usize].state(id)
+        self.automata[at as usize].automaton.state(id)
+    }
+
+    /// An automaton that stops at the query keeps the result that it has for the path.
+    fn advance_in_query(&mut self, set: &StateSet, byte: u8) -> StateSet {
+        let (stopped, reading): (StateSet, StateSet) = set
+            .iter()
+            .partition(|(at, _)| self.automata[*at as usize].stops_at_query);
+        let mut next = self.close(stopped, false, true);
+        next.retain(|state| matches!(self.state(*state), State::Match { .. }));
+        next.extend(self.advance(&reading, byte));
+        next
     }
 
     fn advance(&self, set: &StateSet, byte: u8) -> StateSet {
@@ -124,7 +148,7 @@ impl Product<'_> {
             if !visited.insert((at, id)) {
                 continue;
             }
-            match self.automata[at as usize].state(id) {
+            match self.automata[at as usize].automaton.state(id) {
                 State::Look {
                     look: Look::Start, ..
                 } if !is_start => {}

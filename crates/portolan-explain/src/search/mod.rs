@@ -4,13 +4,15 @@
 //! route as an obstacle and starts again. So its cost depends on the few routes that overlap, and not on all routes.
 //!
 //! The path, each header, each parameter and each cookie count as independent. That adds requests which cannot exist,
-//! so a proof that there is no request stays valid. A witness is evaluated before it is shown.
+//! so a proof that there is no request stays valid. A witness is evaluated before it is shown. The search for one tries
+//! only ordinary requests, so its failure proves nothing.
 
 mod examples;
 mod values;
 
 use std::collections::{BTreeMap, HashSet};
 
+use self::values::is_path;
 use crate::budget::Budget;
 use crate::model::rule::{Clause, Fit, RouteRule, Subject};
 use crate::model::table::RuleIndex;
@@ -40,6 +42,11 @@ pub(crate) struct Solver<'a> {
     pub(crate) defaults: &'a RequestSample,
     /// Whether a route that may match is an obstacle too.
     pub(crate) avoids_doubt: bool,
+    /// Whether [`Subject::Path`] holds the path with its query, for all clauses that read either. A witness needs that. A proof
+    /// can use it unless the routes ignore `;` parameters.
+    pub(crate) has_one_target: bool,
+    /// Whether a header can have several values.
+    pub(crate) repeats_headers: bool,
     pub(crate) budget: &'a Budget,
 }
 
@@ -125,9 +132,7 @@ impl Solver<'_> {
             .take_while(|at| *at < end)
             .map(|at| (at, &index.rules[at]));
         rules.find(|(_, rule)| {
-            match rule
-                .fit(|clause| clause.holds(sample.values(self.part(&clause.subject)), self.budget))
-            {
+            match rule.fit(|clause| self.holds(clause, sample.values(self.part(&clause.subject)))) {
                 Fit::Matches => true,
                 Fit::Fails(_) | Fit::Never(_) => false,
                 Fit::Undecided(_) | Fit::Depends(_) => self.avoids_doubt,
@@ -213,7 +218,7 @@ impl Solver<'_> {
     fn avoided(&self, clauses: &[(u128, &Clause)], values: &Values) -> Option<u128> {
         let mut mask = 0;
         for (bit, clause) in clauses {
-            match clause.holds(values, self.budget) {
+            match self.holds(clause, values) {
                 Some(false) if *bit == 0 => return None,
                 Some(false) => mask |= bit,
                 None if !self.avoids_doubt => mask |= bit,
@@ -223,12 +228,29 @@ impl Solver<'_> {
         Some(mask)
     }
 
-    /// A witness has one path, whichever way a clause reads it.
-    fn part<'s>(&self, subject: &'s Subject) -> &'s Subject {
-        match (self.purpose, subject) {
-            (Purpose::Witness, Subject::PathWithParameters) => &Subject::Path,
-            (Purpose::Witness, Subject::Header(name)) if name == ":path" => &Subject::Path,
-            _ => subject,
+    fn holds(&self, clause: &Clause, values: &[Vec<u8>]) -> Option<bool> {
+        match values {
+            [target] if is_path(&clause.subject) => {
+                clause.holds(&[without_query(target)], self.budget)
+            }
+            _ => clause.holds(values, self.budget),
         }
     }
+
+    fn part<'s>(&self, subject: &'s Subject) -> &'s Subject {
+        if self.has_one_target && (is_path(subject) || is_target(subject)) {
+            &Subject::Path
+        } else {
+            subject
+        }
+    }
+}
+
+/// The header `:path` has the query too.
+fn is_target(subject: &Subject) -> bool {
+    matches!(subject, Subject::Header(name) if name == ":path")
+}
+
+fn without_query(target: &[u8]) -> &[u8] {
+    target.split(|byte| *byte == b'?').next().unwrap_or(target)
 }

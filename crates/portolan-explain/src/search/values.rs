@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
-use super::examples::examples;
-use super::{Purpose, Solver, Values};
+use super::examples::{Acceptor, examples};
+use super::{Purpose, Solver, Values, is_target, without_query};
 use crate::model::intake::METHODS;
 use crate::model::rule::{Clause, Subject};
 use crate::model::text::{Anchor, TextTest, number};
@@ -39,8 +39,10 @@ impl Solver<'_> {
         if !is_method(subject) {
             texts.push("x".to_owned());
         }
+        let reads_query = reads_query(clauses);
         let is_valid = |text: &String| {
-            text.bytes().all(|byte| self.allows(subject, byte))
+            text.bytes()
+                .all(|byte| self.allows(subject, byte, reads_query))
                 && (!is_path(subject) || text.starts_with('/'))
         };
         let texts = texts
@@ -66,9 +68,17 @@ impl Solver<'_> {
         if is_witness && is_method(subject) {
             return (all, true);
         }
-        let repeats =
-            !is_witness && matches!(subject, Subject::Header(name) if !name.starts_with(':'));
-        let [rooted, plain, trimmed] = HELPERS.each_ref().map(|test| test.automaton(self.budget));
+        let repeats = self.repeats_headers
+            && matches!(subject, Subject::Header(name) if !name.starts_with(':'));
+        let acceptor = |test: &TextTest, stops_at_query: bool| {
+            Some(Acceptor {
+                automaton: test.automaton(self.budget)?,
+                stops_at_query,
+            })
+        };
+        let [rooted, plain, trimmed] = HELPERS
+            .each_ref()
+            .map(|test| acceptor(test, is_path(subject)));
         let mut required = Vec::from_iter(if is_path(subject) {
             rooted
         } else {
@@ -77,7 +87,10 @@ impl Solver<'_> {
         let mut others = Vec::new();
         let mut is_complete = ranges_are_covered(clauses, wanted);
         for (at, clause) in clauses.iter().enumerate() {
-            match (&clause.test, clause.test.automaton(self.budget)) {
+            match (
+                &clause.test,
+                acceptor(&clause.test, is_path(&clause.subject)),
+            ) {
                 (TextTest::Any | TextTest::Range(..), _) => {}
                 (_, None) => is_complete = false,
                 // Each value of a repeated header can meet another clause.
@@ -93,7 +106,10 @@ impl Solver<'_> {
             .copied()
             .chain(b'!'..=u8::MAX)
             .chain(1..=b' ');
-        let alphabet: Vec<_> = bytes.filter(|byte| self.allows(subject, *byte)).collect();
+        let reads_query = reads_query(clauses);
+        let alphabet: Vec<_> = bytes
+            .filter(|byte| self.allows(subject, *byte, reads_query))
+            .collect();
         let mut found = examples(
             &[&required[..], &others].concat(),
             required.len(),
@@ -101,7 +117,8 @@ impl Solver<'_> {
             self.budget,
         );
         if is_witness && is_path(subject) {
-            let is_odd = |text: &Vec<u8>| HELPERS[1].passes(text, self.budget) != Some(true);
+            let is_odd =
+                |text: &Vec<u8>| HELPERS[1].passes(without_query(text), self.budget) != Some(true);
             found.texts.sort_by_cached_key(is_odd);
         }
         all.extend(found.texts.into_iter().map(|text| vec![text]));
@@ -135,8 +152,9 @@ impl Solver<'_> {
     }
 
     /// A proof covers all that a client can send, and a witness has only printable characters.
-    fn allows(&self, subject: &Subject, byte: u8) -> bool {
+    fn allows(&self, subject: &Subject, byte: u8, reads_query: bool) -> bool {
         let excluded: &[u8] = match (subject, self.purpose) {
+            (Subject::Path, _) if reads_query => b"# ",
             (Subject::Path | Subject::PathWithParameters, _) => b"?# ",
             (_, Purpose::Proof) => b"",
             (Subject::Query(_), _) => b"&# ",
@@ -183,7 +201,11 @@ fn ranges_are_covered(clauses: &[&Clause], wanted: usize) -> bool {
             .any(|clause| matches!(clause.test, TextTest::Range(..)))
 }
 
-fn is_path(subject: &Subject) -> bool {
+fn reads_query(clauses: &[&Clause]) -> bool {
+    clauses.iter().any(|clause| is_target(&clause.subject))
+}
+
+pub(super) fn is_path(subject: &Subject) -> bool {
     matches!(subject, Subject::Path | Subject::PathWithParameters)
 }
 

@@ -114,7 +114,7 @@ fn a_rename_does_not_hide_behind_another_change() {
     assert_eq!(worst(&old, &moved), Some(Kind::Unknown));
     let further = route("new", json!({"prefix": "/new"}));
     let added = with(&old, HOST, "routes", json!([further, to("a", "/")]));
-    assert_eq!(worst(&old, &added), Some(Kind::FilterConfig));
+    assert_eq!(worst(&old, &added), Some(Kind::Unknown));
 }
 
 #[test]
@@ -328,7 +328,7 @@ fn a_local_reply_can_read_the_name_of_a_route_that_denies() {
     let renamed = side(json!([denial("b", "/")]));
     assert_eq!(worst(&old, &renamed), Some(Kind::Unknown));
     let added = side(json!([denial("b", "/b"), denial("a", "/")]));
-    assert_eq!(worst(&old, &added), Some(Kind::FilterConfig));
+    assert_eq!(worst(&old, &added), Some(Kind::Unknown));
 }
 
 #[test]
@@ -375,4 +375,51 @@ fn a_changed_upstream_filter_is_a_gap() {
     assert_eq!(gaps(&open, &to_cluster(json!({}))), 0);
     let slower = with(&guarded, "/2", "connect_timeout", "9s".into());
     assert_eq!(gaps(&guarded, &slower), 0);
+}
+
+#[test]
+fn a_choice_at_run_time_can_reach_the_filter_of_any_cluster() {
+    let guarded = to_cluster(upstream(&[script("f"), codec()]));
+    let weights = json!([{"name": "a", "weight": 1}, {"name": guarded[2]["name"], "weight": 0}]);
+    let by_runtime = json!({"weighted_clusters": {"runtime_key_prefix": "w", "clusters": weights}});
+    let by_header = json!({"cluster_header": "x-cluster"});
+    for action in [by_header.clone(), by_runtime] {
+        let old = with(&guarded, ROUTE, "route", action);
+        for new in [
+            with(&old, ROUTE, "name", "other".into()),
+            with(&old, HOST, "name", "other".into()),
+            with(&old, ROUTE, "request_headers_to_remove", json!(["x"])),
+        ] {
+            assert_eq!(worst(&old, &new), Some(Kind::Unknown), "{new}");
+        }
+    }
+    let plain = with(&behind(&[]), ROUTE, "route", by_header);
+    assert_eq!(
+        worst(&plain, &with(&plain, ROUTE, "name", "other".into())),
+        None
+    );
+}
+
+#[test]
+fn other_metadata_of_a_cluster_is_a_gap_if_its_requests_meet_a_reader() {
+    for (own, cluster, gaps) in [
+        (guard(&with_cel()), "m", 1),
+        (guard(&with_cel()), "a", 0),
+        (for_path(), "m", 0),
+    ] {
+        let [old, new] = ["old", "new"].map(|value| {
+            let fields =
+                json!({"name": "m", "metadata": {"filter_metadata": {"f": {"key": value}}}});
+            Evaluator::new(&snapshot(&[
+                listener(&[chain("routes", std::slice::from_ref(&own))]),
+                table("routes", &[host("shop", &[to(cluster, "/")])]),
+                typed("config.cluster.v3.Cluster", fields),
+            ]))
+        });
+        assert_eq!(
+            old.compare(&new).gaps().len(),
+            gaps,
+            "{cluster} behind {own}"
+        );
+    }
 }

@@ -20,3 +20,4 @@ mod requests;
 mod shadowed;
 mod silence;
 mod unmodelled;
+mod unusual;

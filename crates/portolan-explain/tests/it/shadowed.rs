@@ -79,3 +79,15 @@ fn inline_routes_are_searched_also_in_a_typed_struct() {
         );
     }
 }
+
+#[test]
+fn a_route_that_a_query_reaches_is_not_shadowed() {
+    assert_eq!(
+        shadowed(&[on(":path", "/a", false), json!({"path": "/a"})]),
+        []
+    );
+    assert_eq!(
+        shadowed(&[json!({"path": "/b"}), on(":path", "/a?debug=1", false)]),
+        []
+    );
+}
