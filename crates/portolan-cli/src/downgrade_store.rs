@@ -22,6 +22,14 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     match DiskStore::downgrade(&args.file) {
         Ok(()) => {
             say(format_args!("{} has format 1", args.file.display()));
+            let mut log = args.file.clone().into_os_string();
+            log.push("-wal");
+            if std::fs::metadata(&log).is_ok_and(|file| file.len() > 0) {
+                complain(format_args!(
+                    "warning: a part of the store is still in {}, probably because the disk is full; keep this file with it",
+                    log.display()
+                ));
+            }
             ExitCode::SUCCESS
         }
         Err(error) => {

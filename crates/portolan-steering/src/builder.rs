@@ -11,7 +11,7 @@ use crate::driver::stores::Stores;
 use crate::registry::Groups;
 use crate::rollout::plan::RolloutPlan;
 use crate::settings::{Settings, Sharing};
-use crate::store::{ArchiveStore, DecisionStore, MemoryStore, Records};
+use crate::store::{ArchiveStore, DecisionStore, Records};
 
 /// Configures [`Steering`]. Rollbacks need no settings. All replicas should have the same ones.
 #[derive(Debug)]
@@ -116,7 +116,7 @@ impl SteeringBuilder {
         self
     }
 
-    /// Sets the store for decisions. Default: the disk if there is one, or else a [`MemoryStore`].
+    /// Sets the store for decisions. Default: the disk if there is one, or else a [`MemoryStore`](crate::MemoryStore).
     ///
     /// Rollouts pause while a store that you set here fails, because another replica may have stopped them.
     pub fn with_decisions(mut self, store: impl DecisionStore) -> Self {
@@ -142,6 +142,9 @@ impl SteeringBuilder {
     ///
     /// By default, the stores get no SDS resources, no resources with a private key in PEM format, and no resources with an
     /// inline value in a field that the API marks as sensitive.
+    ///
+    /// An SDS resource that the model has replaced or removed is deleted, unless a rollout, a rollback or a quarantine serves a
+    /// configuration that had it. A resource with an inline secret stays for as long as its configuration.
     pub fn with_stored_secrets(mut self) -> Self {
         self.secrets = Secrets::Store;
         self
@@ -172,7 +175,7 @@ impl SteeringBuilder {
     ) -> SteeredCache<H> {
         let records = match self.decisions {
             Some(store) => Records::new(store, self.secrets),
-            None => Records::new(Box::new(MemoryStore::default()), Secrets::Store),
+            None => Records::in_memory(),
         };
         let stores = Stores::new(records, self.disk, self.secrets);
         let groups = Groups::start(Arc::new(self.settings), Arc::new(stores));

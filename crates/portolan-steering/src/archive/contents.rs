@@ -217,6 +217,10 @@ impl<'a> ContentReader<'a> {
         Ok(resource)
     }
 
+    pub(super) fn name(&mut self, id: ContentId) -> Result<String, Fault> {
+        Ok(StoredResource::decode(self.checked(id)?.data)?.name)
+    }
+
     pub(super) fn stored_resource(&mut self, id: ContentId) -> Result<StoredResource, Fault> {
         let content = self.checked(id)?;
         let mut stored = StoredResource::decode(content.data)?;

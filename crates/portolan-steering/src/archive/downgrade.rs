@@ -15,6 +15,7 @@ pub(crate) fn entry_in_format_1(
         for id in ContentId::list(&std::mem::take(&mut set.shared)) {
             set.upserts.push(reader.stored_resource(id)?);
         }
+        set.shared_names.clear();
     }
     Ok(log.encode_to_vec())
 }

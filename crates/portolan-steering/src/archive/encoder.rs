@@ -1,6 +1,6 @@
 //! Writes the [messages](super::messages) of an archive.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, ResourceSet, ResourceTypes, TypeUrl, ValueId};
@@ -9,7 +9,7 @@ use prost::Message;
 use super::contents::KnownContents;
 use super::messages::{
     Header, INLINE_FORMAT, SHARING_FORMAT, StoredArchive, StoredConfig, StoredSet, StoredUpdate,
-    nanos_since_epoch,
+    name_hash, nanos_since_epoch, with_padding,
 };
 use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
@@ -26,6 +26,10 @@ pub(crate) struct Encoder {
     /// The number of sets in the log. A restored log can have a set at several positions.
     set_count: u32,
     last: BTreeMap<TypeUrl, ResourceSet>,
+    /// The secrets in the log of a disk.
+    secrets_in_log: Vec<Resource>,
+    /// The sets of their types that the last index has. Only a change of these sets can leave a secret unused.
+    sets_with_secrets: Vec<(TypeUrl, ValueId)>,
 }
 
 #[derive(Debug)]
@@ -39,6 +43,12 @@ pub(crate) struct Encoded {
         expect(dead_code, reason = "only the disk shares contents")
     )]
     pub(crate) shared: Vec<Resource>,
+    /// Whether the log has a secret that the archive no longer needs. Only a new log gets rid of it.
+    #[cfg_attr(
+        not(feature = "disk"),
+        expect(dead_code, reason = "only the disk continues a log")
+    )]
+    pub(crate) has_unused_secret: bool,
 }
 
 /// The entry that is being encoded.
@@ -46,6 +56,8 @@ struct Entry<'a> {
     sets: Vec<StoredSet>,
     shared: Vec<Resource>,
     contents: Option<&'a mut KnownContents>,
+    /// The sets to which the index refers, if the log can have secrets.
+    used: Vec<(TypeUrl, ResourceSet)>,
 }
 
 impl Encoder {
@@ -55,6 +67,8 @@ impl Encoder {
             positions: HashMap::new(),
             set_count: 0,
             last: BTreeMap::new(),
+            secrets_in_log: Vec::new(),
+            sets_with_secrets: Vec::new(),
         }
     }
 
@@ -92,7 +106,9 @@ impl Encoder {
             sets: Vec::new(),
             shared: Vec::new(),
             contents,
+            used: Vec::new(),
         };
+        let known_secrets = self.secrets_in_log.len();
         let mut index = StoredArchive {
             key: archive.key,
             ledger: serde_json::to_vec(&archive.ledger)
@@ -100,17 +116,22 @@ impl Encoder {
             ..StoredArchive::default()
         };
         for (url, set) in &archive.sent {
-            index.sent.push(self.set(url, set, None, &mut entry));
+            // Without the set, a SotW client that still has it only gets a complete response after a restart.
+            if self.secrets != Secrets::Store || !has_former_secret(url, set, archive) {
+                index.sent.push(self.set(url, set, None, &mut entry));
+            }
         }
         for config in &archive.copies {
+            let secrets = self.secrets_of(config, archive);
             index
                 .copies
-                .push(self.config(config, &archive.types, &mut entry));
+                .push(self.config(config, secrets, &archive.types, &mut entry));
         }
         for config in &archive.history {
+            let secrets = self.secrets_of(config, archive);
             index
                 .history
-                .push(self.config(config, &archive.types, &mut entry));
+                .push(self.config(config, secrets, &archive.types, &mut entry));
         }
         // These fields have higher numbers, but the ledger stays at the end, so that no part of an index is valid.
         let timeline = StoredArchive {
@@ -128,8 +149,13 @@ impl Encoder {
             sets: entry.sets,
             ..StoredArchive::default()
         };
+        let mut encoded_log = log.encode_to_vec();
+        if self.secrets_in_log.len() > known_secrets {
+            encoded_log = with_padding(&encoded_log);
+        }
         Encoded {
-            entry: log.encode_to_vec(),
+            entry: encoded_log,
+            has_unused_secret: self.has_unused_secret(entry.used),
             index: [
                 Header { format }.encode_to_vec(),
                 timeline.encode_to_vec(),
@@ -140,14 +166,47 @@ impl Encoder {
         }
     }
 
+    /// A secret that the model has replaced or removed only stays on the disk while nodes get a configuration that had it.
+    fn secrets_of(&self, config: &Config, archive: &Archive) -> Secrets {
+        // The archive of a record has no model, and its writer chooses the secrets.
+        let Some(model) = archive.model() else {
+            return self.secrets;
+        };
+        if self.secrets != Secrets::Store || config.id == model.id {
+            return self.secrets;
+        }
+        let decisions = archive.ledger.decisions();
+        if !decisions.is_idle() && decisions.configs().contains(&config.id) {
+            return self.secrets;
+        }
+        self.secrets.of_unused_config()
+    }
+
+    fn has_unused_secret(&mut self, mut used: Vec<(TypeUrl, ResourceSet)>) -> bool {
+        let secrets = &self.secrets_in_log;
+        let types: BTreeSet<_> = secrets.iter().map(Resource::type_url).collect();
+        used.retain(|(url, _)| types.contains(url));
+        let ids = Vec::from_iter(used.iter().map(|(url, set)| (url.clone(), set.id())));
+        if !ids.is_empty() && ids == self.sets_with_secrets {
+            return false;
+        }
+        self.sets_with_secrets = ids;
+        let is_used = |secret: &Resource| {
+            // The model comes last, and has most of the secrets.
+            let mut sets = used.iter().rev();
+            sets.any(|(url, set)| url == secret.type_url() && has_resource(set, secret))
+        };
+        !secrets.iter().all(is_used)
+    }
+
     fn config(
         &mut self,
         config: &Config,
+        secrets: Secrets,
         steered: &ConfigTypes,
         entry: &mut Entry<'_>,
     ) -> StoredConfig {
         let snapshot = &config.snapshot;
-        let secrets = self.secrets;
         let is_stored = |url: &TypeUrl| secrets == Secrets::Store || *url != SECRET;
         let mut sets = BTreeMap::new();
         for (url, set) in snapshot.sets().filter(|(url, _)| is_stored(url)) {
@@ -179,6 +238,10 @@ impl Encoder {
         omitted_before: Option<&Omitted>,
         entry: &mut Entry<'_>,
     ) -> u32 {
+        let is_on_disk = entry.contents.is_some();
+        if is_on_disk && self.secrets != Secrets::Omit {
+            entry.used.push((url.clone(), set.clone()));
+        }
         let next = self.set_count;
         let position = *self
             .positions
@@ -202,6 +265,7 @@ impl Encoder {
                 && let Some(id) = contents.add_unless(resource, is_secret)
             {
                 shared_ids.extend(id.0);
+                stored.shared_names.push(name_hash(resource.name()));
                 entry.shared.push(resource.clone());
             } else if self.secrets == Secrets::Omit && has_inline_secret(resource) {
                 let name = resource.name().to_string();
@@ -211,6 +275,9 @@ impl Encoder {
                 stored.pending.push(name);
             } else {
                 stored.upserts.push(StoredResource::of(resource));
+                if is_on_disk {
+                    self.secrets_in_log.push(resource.clone());
+                }
             }
         }
         stored.shared = shared_ids.into();
@@ -225,6 +292,31 @@ impl Encoder {
         entry.sets.push(stored);
         position
     }
+}
+
+/// Whether a set has a resource with an inline secret that no configuration has any longer.
+fn has_former_secret(url: &TypeUrl, set: &ResourceSet, archive: &Archive) -> bool {
+    let current = Vec::from_iter(
+        archive
+            .configs()
+            .filter_map(|config| config.snapshot.set(url)),
+    );
+    if current.iter().any(|other| other.same_content(set)) {
+        return false;
+    }
+    let newest = current.first().copied().cloned().unwrap_or_default();
+    for resource in set.diff_from(&newest).upserts() {
+        let is_current = current.iter().any(|other| has_resource(other, resource));
+        if !is_current && has_inline_secret(resource) {
+            return true;
+        }
+    }
+    false
+}
+
+fn has_resource(set: &ResourceSet, resource: &Resource) -> bool {
+    let found = set.entry(resource.name());
+    found.is_some_and(|found| found.identity() == resource.identity())
 }
 
 fn is_secret(resource: &Resource) -> bool {

@@ -88,6 +88,10 @@ pub(super) struct StoredSet {
     /// Further upserts, as the concatenated ids of their [contents](super::contents). Only in format 2.
     #[prost(bytes = "bytes", tag = "6")]
     pub(super) shared: Bytes,
+    /// The [`name_hash`] of each of these upserts. If a content is lost, it shows which later upsert replaces it. Earlier releases
+    /// stored none.
+    #[prost(fixed32, repeated, tag = "7")]
+    pub(super) shared_names: Vec<u32>,
 }
 
 #[derive(Message)]
@@ -129,6 +133,32 @@ impl StoredUpdate {
             publication: Some(0),
         }
     }
+}
+
+/// FNV-1a.
+pub(super) fn name_hash(name: &str) -> u32 {
+    let mut hash = 0x811c_9dc5_u32;
+    for byte in name.bytes() {
+        hash = (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    }
+    hash
+}
+
+/// Puts a field that readers ignore before an encoded message with secrets.
+///
+/// SQLite keeps up to 4 kB of a value in a page with other rows. It moves rows between such pages without erasing their old place,
+/// so a deleted secret could stay there. The rest of a value has pages of its own, which are erased.
+pub(crate) fn with_padding(message: &[u8]) -> Vec<u8> {
+    let padding = Padding {
+        zeros: vec![0; 4096],
+    };
+    [&padding.encode_to_vec(), message].concat()
+}
+
+#[derive(Message)]
+struct Padding {
+    #[prost(bytes = "vec", tag = "14")]
+    zeros: Vec<u8>,
 }
 
 pub(super) fn nanos_since_epoch(time: SystemTime) -> u64 {

@@ -7,6 +7,8 @@ mod decoder;
 #[cfg(feature = "disk")]
 mod downgrade;
 mod encoder;
+#[cfg(feature = "disk")]
+mod lost_contents;
 mod messages;
 mod secrets;
 mod state;
@@ -22,6 +24,9 @@ pub(crate) use self::decoder::{contents_of, decode_with};
 #[cfg(feature = "disk")]
 pub(crate) use self::downgrade::{entry_in_format_1, index_in_format_1};
 pub(crate) use self::encoder::Encoder;
+#[cfg(feature = "disk")]
+pub(crate) use self::lost_contents::without_lost_contents;
+pub(crate) use self::messages::with_padding;
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::{Archive, Circumstances};
 pub(crate) use self::timeline::Period;

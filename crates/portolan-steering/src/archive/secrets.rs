@@ -3,6 +3,7 @@ use std::collections::HashSet;
 
 use portolan_core::{Identity, Resource, TypeUrl};
 use portolan_files::Printer;
+use serde::{Deserialize, Serialize};
 
 /// The number of resources in [`HARMLESS`] at which it starts again.
 const MAX_REMEMBERED: usize = 1 << 16;
@@ -12,11 +13,20 @@ thread_local! {
     static HARMLESS: RefCell<HashSet<(TypeUrl, Identity)>> = RefCell::default();
 }
 
-/// Whether a store gets secrets, and resources that contain some.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The secrets that a store gets, from the fewest to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Secrets {
     Omit,
+    /// The resources of a configuration that contain a secret, but no SDS resources. This is no setting of users.
+    Inline,
     Store,
+}
+
+impl Secrets {
+    /// The secrets of a configuration that only remains for a later rollback. That takes its SDS resources from the model.
+    pub(crate) fn of_unused_config(self) -> Self {
+        self.min(Self::Inline)
+    }
 }
 
 /// Whether a resource has a secret that the fleet page hides.

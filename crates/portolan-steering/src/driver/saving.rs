@@ -8,6 +8,7 @@ use portolan_core::{Published, Snapshot};
 use tokio::time::sleep;
 
 use super::state::Driver;
+use crate::archive::Secrets;
 use crate::driver::stores::RETRY;
 use crate::group::Group;
 use crate::store::{Removal, Save};
@@ -82,6 +83,10 @@ impl Driver {
             group.end();
             Some(self.save(group, Removal::Revoked))
         });
+        // The record of the group must lose its secrets too.
+        if write.is_some() && self.stores.secrets != Secrets::Omit {
+            self.needs_sync.notify_one();
+        }
         if let Some((disk, number)) = self.stores.disk.as_ref().zip(write) {
             disk.wait(&self.receipt, number);
         }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use portolan_core::internal::lock;
+use portolan_core::well_known::SECRET;
 use tokio::time::sleep;
 
 use super::state::Driver;
-use crate::configuration::Config;
+use crate::archive::Secrets;
+use crate::configuration::{Config, set_of};
 use crate::decisions::{DecisionChange, Decisions};
 use crate::driver::stores::RETRY;
 use crate::registry::key;
@@ -24,6 +26,8 @@ struct GroupKey<'a> {
     found: (String, u64, Record),
     /// The configurations that the proposal needs.
     copies: Vec<Config>,
+    /// The secrets that the store may have of these configurations.
+    secrets: Secrets,
     is_lost: bool,
     /// Whether the group stays without a record.
     is_local: bool,
@@ -80,6 +84,7 @@ impl Driver {
             upload,
             found: Default::default(),
             copies: Vec::new(),
+            secrets: Secrets::Omit,
             is_lost: false,
             is_local: false,
         };
@@ -181,10 +186,16 @@ impl StoredKey for GroupKey<'_> {
             let proposal = group.archive.ledger.propose(group.changes());
             let needed = proposal.state.configs().into_iter();
             self.copies = Vec::from_iter(needed.filter_map(|id| group.archive.config(id).cloned()));
+            let needed = needed_secrets(&proposal.state, group.has_ended());
+            self.secrets = driver.stores.records.permitted_secrets(needed);
             proposal
         });
         let ids = self.copies.iter().map(|config| &config.id);
-        let is_news = is_damaged || proposal.state != record.decisions || !ids.eq(record.configs());
+        let has_unneeded_secrets = driver.stores.records.secrets_in(&record) > self.secrets;
+        let is_news = is_damaged
+            || proposal.state != record.decisions
+            || !ids.eq(record.configs())
+            || has_unneeded_secrets;
         self.found = (name, revision, record);
         Ok((proposal, is_news && !self.is_local))
     }
@@ -192,17 +203,21 @@ impl StoredKey for GroupKey<'_> {
     async fn swap(&mut self, decisions: &Decisions) -> Result<bool, StoreError> {
         let (records, (name, revision, record)) = (&self.driver.stores.records, &mut self.found);
         let ids: BTreeSet<_> = self.copies.iter().map(|config| config.id).collect();
-        if ids == *record.configs() {
+        // Without SDS resources, the parts are the same during a rollout and after it, and need no second upload.
+        let has_sds = |config: &Config| !set_of(&config.snapshot, &SECRET).is_empty();
+        let mut secrets = self.secrets;
+        if !self.copies.iter().any(has_sds) {
+            secrets = secrets.of_unused_config();
+        }
+        // A replica that has downloaded the configurations can have fewer secrets than the record.
+        let has_right_secrets = (secrets..=self.secrets).contains(&records.secrets_in(record));
+        let is_encoded = |upload: &Upload| upload.configs == ids && upload.secrets == secrets;
+        if ids == *record.configs() && (has_right_secrets || ids.is_empty()) {
             *self.upload = None;
-        } else if self.upload.as_ref().is_none_or(|it| it.configs != ids) {
-            *self.upload = Some(
-                records
-                    .encode(
-                        std::mem::take(&mut self.copies),
-                        &self.driver.settings.types,
-                    )
-                    .await?,
-            );
+        } else if !self.upload.as_ref().is_some_and(is_encoded) {
+            let copies = std::mem::take(&mut self.copies);
+            let types = &self.driver.settings.types;
+            *self.upload = Some(records.encode(copies, secrets, types).await?);
         }
         (record.decisions, record.written) = (decisions.clone(), self.driver.settings.clock.time());
         records
@@ -218,5 +233,16 @@ impl StoredKey for GroupKey<'_> {
         let written = self.found.2.written;
         self.driver
             .change(|group| group.accepted(proposal, self.is_local, written));
+    }
+}
+
+/// The secrets that other replicas need with the configurations of a record.
+fn needed_secrets(decisions: &Decisions, has_group_ended: bool) -> Secrets {
+    if has_group_ended {
+        Secrets::Omit
+    } else if decisions.is_idle() {
+        Secrets::Inline
+    } else {
+        Secrets::Store
     }
 }

@@ -46,7 +46,7 @@ pub(crate) struct Groups {
     pub(crate) runtime: Handle,
     pub(crate) fleet: Arc<Fleet>,
     pub(crate) coordinator: Arc<Coordinator>,
-    stores: Arc<Stores>,
+    pub(crate) stores: Arc<Stores>,
     state: Mutex<State>,
 }
 
@@ -230,7 +230,7 @@ impl Groups {
         let Some(disk) = &self.stores.disk else {
             return;
         };
-        let archives = disk.restore().inspect_err(|error| {
+        let archives = disk.restore(self.stores.secrets).inspect_err(|error| {
             tracing::error!(error = LogLimit::cut(error), "cannot restore any group")
         });
         for (group, archive) in archives.unwrap_or_default() {
@@ -320,6 +320,11 @@ impl Groups {
                 records.write(name, revision, &mut record, None).await?;
             } else if age >= HOUR * if is_idle { IDLE_EXPIRY } else { EXPIRY } {
                 records.delete(name, revision).await?;
+            } else if age >= HOUR * IDLE_EXPIRY {
+                let types = &self.settings.types;
+                records
+                    .remove_secrets(name, revision, record, types)
+                    .await?;
             }
         }
         Ok(())

@@ -16,6 +16,7 @@ const HOLDS: &str = "portolan_steering_holds";
 const HOLD_AGE: &str = "portolan_steering_hold_age_seconds";
 const ROLLOUTS: &str = "portolan_steering_rollouts";
 const QUARANTINED: &str = "portolan_steering_quarantined";
+const STORE_SIZE: &str = "portolan_steering_store_bytes";
 
 const STATES: [(&str, HoldCause); 3] = [
     ("rolled_back", HoldCause::Rollback),
@@ -36,7 +37,14 @@ pub(crate) async fn record(groups: Weak<Groups>) {
     describe_gauge!(QUARANTINED, "Quarantined resources and virtual hosts");
     describe_gauge!(HOLDS, "Groups with a hold, by its cause");
     describe_gauge!(HOLD_AGE, "The age of the oldest hold, by its cause");
+    describe_gauge!(
+        STORE_SIZE,
+        "The size of the store on the disk, without its write-ahead log"
+    );
     while let Some(groups) = groups.upgrade() {
+        if let Some(disk) = &groups.stores.disk {
+            gauge!(STORE_SIZE).set(disk.size() as f64);
+        }
         let now = groups.settings.clock.time();
         let mut steps = vec![0; groups.settings.steps()];
         let steering = Steering::new(groups);

@@ -16,8 +16,8 @@ use super::interface::StoreError;
 use crate::archive::{Archive, Secrets};
 
 pub(crate) trait ArchiveStore: Debug + Send + Sync {
-    /// Reads the archives of all groups.
-    fn restore(&self) -> Result<Vec<Restored>, StoreError>;
+    /// Reads the archives of all groups. `secrets` is the setting of this process.
+    fn restore(&self, secrets: Secrets) -> Result<Vec<Restored>, StoreError>;
 
     /// Starts a write, and returns at once. It replaces an earlier write of the group that has not started.
     fn submit(&self, group: &str, save: Save);
@@ -27,6 +27,13 @@ pub(crate) trait ArchiveStore: Debug + Send + Sync {
 
     /// The time after which a write counts as slow.
     fn write_wait(&self) -> Duration;
+
+    /// The bytes of the database after the last write, without its write-ahead log.
+    #[cfg_attr(
+        all(feature = "disk", not(feature = "metrics")),
+        expect(dead_code, reason = "only a metric has the size")
+    )]
+    fn size(&self) -> u64;
 
     /// A description of the damage that was set aside, and its time.
     fn damage(&self) -> Option<(String, SystemTime)>;

@@ -1,6 +1,7 @@
 //! The stores: their interfaces and implementations, and the layout of the records.
 
 mod archives;
+mod checksum;
 #[cfg(feature = "disk")]
 mod disk;
 mod interface;

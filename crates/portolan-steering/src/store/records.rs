@@ -16,8 +16,10 @@ use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::checksum::{has_wrong_checksum, with_checksum};
 use super::interface::{DecisionStore, StoreError, StoreFuture};
-use crate::archive::{Archive, Encoder, Secrets, decode};
+use super::memory::MemoryStore;
+use crate::archive::{Archive, Encoder, Secrets, decode, with_padding};
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, ConfigId, digest};
 use crate::decisions::Decisions;
@@ -34,7 +36,8 @@ const MAX_WATCH: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct Records {
     store: Box<dyn DecisionStore>,
-    secrets: Secrets,
+    /// `None` if the store is the memory of this process, which may have all secrets.
+    secrets: Option<Secrets>,
     count: AtomicUsize,
     encoding: tokio::sync::Mutex<()>,
 }
@@ -86,6 +89,7 @@ pub(crate) struct Found {
 #[derive(Clone)]
 pub(crate) struct Upload {
     pub(crate) configs: BTreeSet<ConfigId>,
+    pub(crate) secrets: Secrets,
     bytes: Arc<[u8]>,
     checksum: u64,
 }
@@ -95,6 +99,9 @@ struct Content {
     configs: BTreeSet<ConfigId>,
     keys: Vec<String>,
     checksum: u64,
+    /// The secrets that the parts may have. Earlier releases stored none.
+    #[serde(default)]
+    secrets: Option<Secrets>,
 }
 
 impl Record {
@@ -125,10 +132,54 @@ impl Records {
     pub(crate) fn new(store: Box<dyn DecisionStore>, secrets: Secrets) -> Self {
         Self {
             store,
-            secrets,
+            secrets: Some(secrets),
             count: AtomicUsize::new(0),
             encoding: tokio::sync::Mutex::default(),
         }
+    }
+
+    pub(crate) fn in_memory() -> Self {
+        Self {
+            secrets: None,
+            ..Self::new(Box::new(MemoryStore::default()), Secrets::Store)
+        }
+    }
+
+    /// The secrets that the configurations of a record may have, if the group needs only these.
+    pub(crate) fn permitted_secrets(&self, needed: Secrets) -> Secrets {
+        self.secrets
+            .map_or(Secrets::Store, |setting| setting.min(needed))
+    }
+
+    /// The secrets that the configurations of a record have at most.
+    pub(crate) fn secrets_in(&self, record: &Record) -> Secrets {
+        if record.content.configs.is_empty() {
+            return Secrets::Omit;
+        }
+        // An earlier release most likely had the same setting.
+        record
+            .content
+            .secrets
+            .unwrap_or_else(|| self.permitted_secrets(Secrets::Store))
+    }
+
+    /// Removes the secrets from the configurations of a record whose group no replica has.
+    pub(crate) async fn remove_secrets(
+        &self,
+        group: &str,
+        revision: u64,
+        mut record: Record,
+        types: &ConfigTypes,
+    ) -> Result<(), StoreError> {
+        let permitted = self.permitted_secrets(Secrets::Omit);
+        if self.secrets_in(&record) <= permitted {
+            return Ok(());
+        }
+        let copies = self.download(&record).await?.unwrap_or_default();
+        let upload = self.encode(copies, permitted, types).await?;
+        self.write(group, revision, &mut record, Some(&upload))
+            .await
+            .map(drop)
     }
 
     /// The revision of the store, and those of the records by group.
@@ -184,7 +235,10 @@ impl Records {
                 value,
             })
         });
-        let bytes = bytes.transpose().map_err(StoreError::new)?;
+        let bytes = bytes
+            .transpose()
+            .map_err(StoreError::new)?
+            .map(with_checksum);
         if bytes.as_ref().is_some_and(|bytes| bytes.len() > MAX_VALUE) {
             return Err(StoreError::new(format!(
                 "the value of {key} is larger than 1 MiB"
@@ -255,21 +309,27 @@ impl Records {
     pub(crate) async fn encode(
         &self,
         copies: Vec<Config>,
+        secrets: Secrets,
         types: &ConfigTypes,
     ) -> Result<Upload, StoreError> {
         let configs = copies.iter().map(|config| config.id).collect();
-        let encoder = Encoder::new(self.secrets);
+        let encoder = Encoder::new(secrets);
+        let needs_padding = self.secrets.is_some() && secrets != Secrets::Omit;
         let types = types.clone();
         // One group at a time, because a model can change thousands of them.
         let _encoding = self.encoding.lock().await;
         let encoding = spawn_blocking(move || {
-            let bytes = encoder.encode_alone(&Archive {
+            let mut bytes = encoder.encode_alone(&Archive {
                 copies,
                 types,
                 ..Archive::default()
             });
+            if needs_padding {
+                bytes = with_padding(&bytes);
+            }
             Upload {
                 configs,
+                secrets,
                 checksum: digest([&bytes]),
                 bytes: bytes.into(),
             }
@@ -291,7 +351,7 @@ impl Records {
             obsolete = self.parts(group).await?;
             record.content = self.upload(group, upload).await?;
         }
-        let bytes = serde_json::to_vec(record).map_err(StoreError::new)?;
+        let bytes = with_checksum(serde_json::to_vec(record).map_err(StoreError::new)?);
         if bytes.len() > MAX_VALUE {
             return Err(StoreError::new(
                 "the decisions are larger than 1 MiB; release the quarantine",
@@ -342,6 +402,7 @@ impl Records {
     async fn upload(&self, group: &str, upload: &Upload) -> Result<Content, StoreError> {
         let Upload {
             configs,
+            secrets,
             bytes,
             checksum,
         } = upload.clone();
@@ -365,11 +426,15 @@ impl Records {
             configs,
             keys,
             checksum,
+            secrets: Some(secrets),
         })
     }
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    if has_wrong_checksum(bytes) {
+        return Err("the checksum is wrong".to_owned());
+    }
     let header: Header = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
     match header.format {
         FORMAT => serde_json::from_slice(bytes).map_err(|error| error.to_string()),

@@ -8,6 +8,8 @@ mod declared_types;
 mod disk;
 mod disk_contents;
 mod disk_faults;
+mod disk_repair;
+mod disk_secrets;
 mod expiry;
 mod fleet_rollback;
 mod keys;

@@ -1,7 +1,9 @@
 use std::time::Duration;
 
 use portolan_core::SnapshotWriter;
-use portolan_steering::{DecisionStore, DiskStore, MemoryStore, Steering, SteeringError, Until};
+use portolan_steering::{
+    ConfigId, DecisionStore, DiskStore, MemoryStore, Steering, SteeringError, Until,
+};
 use portolan_testkit::fixture;
 use tokio::time::{advance, timeout};
 
@@ -118,6 +120,24 @@ async fn damaged_decisions_are_reported_until_a_release_discards_them() {
         run(&mut fleet, 2).await;
         assert_eq!(routes(&fleet), "bbb");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_is_damaged_into_valid_json_is_reported() {
+    let store = MemoryStore::default();
+    let (replica, mut fleet) = fleet(Steering::builder().with_decisions(store.clone()), 3).await;
+    roll_back(&replica, &mut fleet, Until::Released).await;
+    let (revision, record) = store.get("decisions/edge").await.unwrap().unwrap();
+    let [good, bad] =
+        ["a", "b"].map(|cluster| format!(r#""base":"{}""#, ConfigId::of(&model(cluster))));
+    let damaged = String::from_utf8(record).unwrap().replace(&good, &bad);
+    store
+        .swap("decisions/edge", revision, Some(damaged.into()))
+        .await
+        .unwrap();
+    run(&mut fleet, 2).await;
+    assert_eq!(routes(&fleet), "aaa");
+    assert!(replica.status().errors[0].contains("the checksum is wrong"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -250,6 +270,8 @@ async fn a_rollback_of_a_newer_release_stays_in_effect_and_in_the_store() {
         };
         let (revision, record) = read().await.unwrap();
         assert!(record.contains(known));
+        // The newer release would write another checksum.
+        let record = format!("{}}}", record.split_once(r#","checksum":""#).unwrap().0);
         store
             .swap(
                 "decisions/edge",

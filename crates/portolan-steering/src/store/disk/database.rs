@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
@@ -11,7 +13,7 @@ use super::contents::{self, Contents};
 use super::files::Files;
 use super::log::{self, Log};
 use super::schema;
-use crate::archive::{Archive, ContentReader};
+use crate::archive::{Archive, ContentReader, Secrets};
 use crate::store::archives::{Removal, Save};
 
 /// A process confirms this often that it serves its groups. After three such times, it counts as stopped.
@@ -29,6 +31,9 @@ pub(super) struct Database {
     restored: HashMap<String, i64>,
     /// A random id of this process; `None` if the file has no table of users.
     process: Option<i64>,
+    secrets: Secrets,
+    /// In bytes. Other threads must not ask the disk, because it may hang.
+    pub(super) size: Arc<AtomicU64>,
 }
 
 /// A write that can share a transaction with others.
@@ -45,7 +50,7 @@ pub(super) enum Write {
 impl Database {
     pub(super) fn new(connection: Connection, files: Files) -> Self {
         let process = join_users(&connection);
-        Self {
+        let database = Self {
             connection,
             files,
             logs: HashMap::new(),
@@ -53,11 +58,19 @@ impl Database {
             contents: Contents::default(),
             restored: HashMap::new(),
             process,
-        }
+            secrets: Secrets::Omit,
+            size: Arc::default(),
+        };
+        database.measure();
+        database
     }
 
     /// Reads the archive of each group, or the reason why it is unreadable. The memory has only one log at a time.
-    pub(super) fn restore(&mut self) -> rusqlite::Result<Vec<(String, Result<Archive, String>)>> {
+    pub(super) fn restore(
+        &mut self,
+        secrets: Secrets,
+    ) -> rusqlite::Result<Vec<(String, Result<Archive, String>)>> {
+        self.secrets = secrets;
         let transaction = self.connection.transaction()?;
         let groups = log::groups(&transaction)?;
         self.contents.begin(&transaction)?;
@@ -138,8 +151,28 @@ impl Database {
         }
     }
 
+    /// The work of each [`HEARTBEAT`]. The writes of the groups report the same errors, and the next call tries again.
+    pub(super) fn maintain(&self) {
+        let _ = self.renew();
+        self.measure();
+        // The write-ahead log has earlier versions of the pages, and the file has the old pages until the log is moved into it.
+        if self.secrets != Secrets::Omit {
+            let _ = schema::try_empty_wal(&self.connection);
+        }
+    }
+
+    fn measure(&self) {
+        let number = |pragma| schema::number(&self.connection, pragma);
+        if let (Ok(pages), Ok(page_size)) =
+            (number("PRAGMA page_count"), number("PRAGMA page_size"))
+        {
+            self.size
+                .store((pages * page_size).unsigned_abs(), Ordering::Relaxed);
+        }
+    }
+
     /// Confirms that this process serves its groups.
-    pub(super) fn renew(&self) -> rusqlite::Result<()> {
+    fn renew(&self) -> rusqlite::Result<()> {
         let Some(process) = self.process.filter(|_| !self.logs.is_empty()) else {
             return Ok(());
         };
@@ -162,7 +195,7 @@ impl Database {
                 .connection
                 .execute("DELETE FROM users WHERE process = ?", [process]);
         }
-        Ok(schema::number(&self.connection, "PRAGMA wal_checkpoint(TRUNCATE)")? == 0)
+        schema::empty_wal(&self.connection)
     }
 
     /// Replaces the connection, and keeps its settings.
@@ -189,7 +222,10 @@ impl Database {
     fn transact(&mut self, writes: &[Write]) -> rusqlite::Result<Vec<bool>> {
         let result = self.write_all(writes);
         match &result {
-            Ok(_) => self.contents.committed(),
+            Ok(_) => {
+                self.contents.committed();
+                self.measure();
+            }
             Err(error) => self.contents.rolled_back(schema::is_full(error)),
         }
         result

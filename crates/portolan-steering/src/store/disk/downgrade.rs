@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt::Display;
 use std::path::Path;
 
-use rusqlite::{ErrorCode, TransactionBehavior};
+use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 
 use super::contents;
 use super::log;
@@ -18,6 +18,17 @@ pub(super) fn to_format_1(path: &Path) -> Result<(), Box<dyn Error + Send + Sync
     let mut connection = schema::connect(path)?;
     // A running process would convert the file back with its next write. In this mode, each other connection makes the file busy.
     schema::set(&connection, "PRAGMA locking_mode = EXCLUSIVE")?;
+    let result = convert(&mut connection);
+    // As after a normal stop, a copy of the one file is then a backup. After a failure, this frees the room of the transaction.
+    let emptied = schema::try_empty_wal(&connection);
+    // The conversion is committed, and each release reads it from the log.
+    if let (Ok(()), Err(error)) = (&result, emptied) {
+        tracing::warn!(%error, "cannot move the write-ahead log into the file; keep both");
+    }
+    result
+}
+
+fn convert(connection: &mut Connection) -> Result<(), Box<dyn Error + Send + Sync>> {
     let transaction = match connection.transaction_with_behavior(TransactionBehavior::Exclusive) {
         Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
             return Err("a process has the file open; stop it first".into());
@@ -51,8 +62,5 @@ pub(super) fn to_format_1(path: &Path) -> Result<(), Box<dyn Error + Send + Sync
         }
     }
     transaction.execute_batch("DROP TABLE contents; PRAGMA user_version = 1")?;
-    transaction.commit()?;
-    // As after a normal stop, a copy of the one file is then a backup.
-    schema::number(&connection, "PRAGMA wal_checkpoint(TRUNCATE)")?;
-    Ok(())
+    Ok(transaction.commit()?)
 }

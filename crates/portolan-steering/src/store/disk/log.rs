@@ -119,7 +119,11 @@ impl Log {
         }
         // The file was restored before this setting was known.
         self.encoder.set_secrets(secrets);
-        let encoded = self.encoder.encode(archive, Some(contents));
+        let mut encoded = self.encoder.encode(archive, Some(contents));
+        if encoded.has_unused_secret {
+            *self = Self::new(secrets);
+            encoded = self.encoder.encode(archive, Some(contents));
+        }
         if !encoded.entry.is_empty() {
             let entry = Entry {
                 bytes: encoded.entry,

@@ -5,7 +5,9 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rusqlite::config::DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
+use rusqlite::config::DbConfig::{
+    SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, SQLITE_DBCONFIG_WRITABLE_SCHEMA,
+};
 use rusqlite::{Connection, ErrorCode};
 
 /// Format 2 adds the table `contents` to format 1.
@@ -57,7 +59,35 @@ pub(super) fn connect(path: &Path) -> rusqlite::Result<Connection> {
     connection.busy_timeout(BUSY)?;
     // The `-wal` and `-shm` files remain after a stop, because the next start could not create them on a full disk.
     connection.set_db_config(SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    // A container may have no temporary directory.
+    set(&connection, "PRAGMA temp_store = MEMORY")?;
+    erase_deleted_data(&connection)?;
     Ok(connection)
+}
+
+/// SQLite only reads a file that is shorter than its header says if the schema is writable.
+pub(super) fn connect_leniently(path: &Path) -> rusqlite::Result<Connection> {
+    let connection = connect(path)?;
+    connection.set_db_config(SQLITE_DBCONFIG_WRITABLE_SCHEMA, true)?;
+    Ok(connection)
+}
+
+/// A deleted secret must not stay in a free page.
+pub(super) fn erase_deleted_data(connection: &Connection) -> rusqlite::Result<()> {
+    set(connection, "PRAGMA secure_delete = ON")
+}
+
+/// Moves the write-ahead log into the file. Returns whether no other process prevented that.
+pub(super) fn empty_wal(connection: &Connection) -> rusqlite::Result<bool> {
+    Ok(number(connection, "PRAGMA wal_checkpoint(TRUNCATE)")? == 0)
+}
+
+/// Like [`empty_wal`], but does not wait for a reader such as a backup.
+pub(super) fn try_empty_wal(connection: &Connection) -> rusqlite::Result<bool> {
+    connection.busy_timeout(Duration::ZERO)?;
+    let result = empty_wal(connection);
+    connection.busy_timeout(BUSY)?;
+    result
 }
 
 /// Returns the format of the file, after creating the tables of an empty one.

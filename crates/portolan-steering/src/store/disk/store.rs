@@ -1,5 +1,6 @@
 use std::fmt::{self, Display};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -9,6 +10,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
+use super::check;
 use super::database::{self, Database, Write};
 use super::downgrade;
 use super::files::Files;
@@ -16,6 +18,7 @@ use super::repair::{self, Damage};
 use super::schema::{self, FORMAT};
 use super::waited::Waited;
 use super::writer::Writer;
+use crate::archive::Secrets;
 use crate::store::archives::{ArchiveStore, Receipt, Restored, Save};
 use crate::store::{DecisionStore, StoreError, StoreFuture};
 
@@ -47,6 +50,7 @@ pub struct DiskStore {
 struct Shared {
     writer: Writer,
     files: Files,
+    size: Arc<AtomicU64>,
     damage: Option<Damage>,
     /// The message and the time, if the file may have lost decisions.
     loss: Option<(String, SystemTime)>,
@@ -57,7 +61,7 @@ impl DiskStore {
     /// Opens or creates a database. On Unix, only its owner can read a new file.
     ///
     /// The call reads the whole file. If parts of it are damaged or cut off, it copies the file to `PATH.damaged`, and continues with the
-    /// readable parts. The log and [`Steering::holds`](crate::Steering::holds) report that. A damaged or an empty file may have lost
+    /// readable parts. An interrupted repair changes nothing. The log and [`Steering::holds`](crate::Steering::holds) report that. A damaged or an empty file may have lost
     /// rollbacks, so it counts as a failing store until the configuration of a group changes.
     ///
     /// The first write of a group turns a file of format 1 into one of format 2; see [`downgrade`](Self::downgrade).
@@ -80,28 +84,37 @@ impl DiskStore {
             Err(_) => schema::stays_empty(path),
         };
         let mut connection = schema::connect(path).map_err(failed)?;
-        let format = repair::format(path, &connection).map_err(failed)?;
+        let format = check::format(path, &connection).map_err(failed)?;
         if !(1..=FORMAT).contains(&format) {
             return Err(error_at(path, schema::unsupported(format)));
         }
         let mut damage = None;
-        if let Some(problem) = repair::check(&connection).map_err(failed)? {
+        if let Some(problem) = check::check(&connection).map_err(failed)? {
             drop(connection);
             let found = damage.insert(repair::repair(path, &problem));
             tracing::error!(damage = LogLimit::cut(&found.text), "the store is damaged");
             connection = schema::connect(path).map_err(failed)?;
         }
-        schema::complete(&connection).map_err(failed)?;
         // The first read creates the write-ahead log of a restored backup.
-        schema::number(&connection, "PRAGMA user_version").map_err(failed)?;
+        let opened = schema::complete(&connection)
+            .and_then(|()| schema::number(&connection, "PRAGMA user_version"));
+        if let Err(error) = opened {
+            // A failed repair is the better explanation.
+            return Err(match damage {
+                Some(damage) => StoreError::new(format!("{}: {error}", damage.text)),
+                None => failed(error),
+            });
+        }
         let files = Files::at(path);
-        let writer = Writer::start(Database::new(connection, files.clone()), path.into())
-            .map_err(|error| error_at(path, error))?;
+        let database = Database::new(connection, files.clone());
+        let size = Arc::clone(&database.size);
+        let writer = Writer::start(database, path.into()).map_err(|error| error_at(path, error))?;
         let shared = Arc::new(Shared {
             loss: describe_loss(path, was_empty, damage.as_ref()),
             writer,
             files,
-            damage,
+            size,
+            damage: damage.or_else(|| repair::earlier_damage(path)),
             waited: Mutex::new(Waited::new(Instant::now())),
         });
         Self {
@@ -115,7 +128,8 @@ impl DiskStore {
     /// Converts a store to format 1, so that the releases which refuse format 2 can open it. Nothing is lost. The next
     /// write of 0.1.3 or later converts the file back.
     ///
-    /// In format 1, each group has a copy of its resources, so the file grows if groups share them.
+    /// In format 1, each group has a copy of its resources, so the file grows if groups share them. If the disk has no room for
+    /// the last step, a part of the converted store stays in the `-wal` file, where each release reads it.
     ///
     /// # Errors
     /// The file is missing, damaged or not a store, a process has it open, or the disk is full. The file then keeps its format and
@@ -254,9 +268,9 @@ impl DecisionStore for DiskStore {
 }
 
 impl ArchiveStore for DiskStore {
-    fn restore(&self) -> Result<Vec<Restored>, StoreError> {
+    fn restore(&self, secrets: Secrets) -> Result<Vec<Restored>, StoreError> {
         let mut restored = Vec::new();
-        for (group, archive) in self.run(Database::restore)? {
+        for (group, archive) in self.run(move |database| database.restore(secrets))? {
             restored.push((group, archive.map_err(|error| error_at(&self.path, error))));
         }
         Ok(restored)
@@ -282,6 +296,10 @@ impl ArchiveStore for DiskStore {
 
     fn write_wait(&self) -> Duration {
         self.write_wait
+    }
+
+    fn size(&self) -> u64 {
+        self.shared.size.load(Ordering::Relaxed)
     }
 
     fn damage(&self) -> Option<(String, SystemTime)> {

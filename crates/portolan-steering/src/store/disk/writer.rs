@@ -126,8 +126,7 @@ impl Shared {
             }
             if renewed.elapsed() >= HEARTBEAT {
                 renewed = Instant::now();
-                // The writes of the groups report the same errors.
-                let _ = database.renew();
+                database.maintain();
             }
         }
         let problem = match database.close() {

@@ -1,0 +1,98 @@
+//! Looks for damage in a file at the start. It changes nothing; [`repair`](super::repair) does.
+
+use std::collections::HashSet;
+use std::path::Path;
+
+use rusqlite::{Connection, ErrorCode};
+
+use super::contents;
+use super::log::{self, Rows};
+use super::schema;
+use crate::archive::{ContentId, contents_of};
+
+/// The first damage in a file.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) text: String,
+    pub(super) extent: Extent,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// SQLite can read and write the file, but some values are wrong or missing.
+    Rows,
+    /// The pages or the tables are damaged, so a write could spread the damage.
+    Structure,
+}
+
+/// Returns the format of a file, even if it is truncated. [`check`] then reports the damage.
+pub(super) fn format(path: &Path, connection: &Connection) -> rusqlite::Result<i64> {
+    schema::format(connection).or_else(|error| {
+        if error.sqlite_error_code() != Some(ErrorCode::DatabaseCorrupt) {
+            return Err(error);
+        }
+        // A file without a format belongs to another program, and must not be rebuilt.
+        match schema::number(&schema::connect_leniently(path)?, "PRAGMA user_version")? {
+            0 => Err(error),
+            format => Ok(format),
+        }
+    })
+}
+
+pub(super) fn check(connection: &Connection) -> rusqlite::Result<Option<Problem>> {
+    match inspect(connection) {
+        Err(error) if is_damage(&error) => Ok(Some(Problem {
+            text: error.to_string(),
+            extent: Extent::Structure,
+        })),
+        result => result,
+    }
+}
+
+fn inspect(connection: &Connection) -> rusqlite::Result<Option<Problem>> {
+    let found = |text, extent| Ok(Some(Problem { text, extent }));
+    let transaction = connection.unchecked_transaction()?;
+    let result: String =
+        transaction.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
+    if result != "ok" {
+        return found(result.replace('\n', " "), Extent::Structure);
+    }
+    schema::number(&transaction, "SELECT revision FROM clock")?;
+    let groups = log::groups(&transaction)?;
+    let contents = contents::check(&transaction)?;
+    if !contents.damaged_rows.is_empty() {
+        let text = "the checksum of a stored resource is wrong".to_owned();
+        return found(text, Extent::Rows);
+    }
+    for group in groups {
+        let rows = intact_rows(&transaction, &group)?;
+        if !rows.is_some_and(|rows| has_all_contents(&rows, &contents.intact)) {
+            let text =
+                format!("the checksum of the group {group:?} is wrong, or it lacks a resource");
+            return found(text, Extent::Rows);
+        }
+    }
+    Ok(None)
+}
+
+/// `None` if the rows of the group are damaged.
+pub(super) fn intact_rows(transaction: &Connection, group: &str) -> rusqlite::Result<Option<Rows>> {
+    match log::read(transaction, group) {
+        Err(error) if is_damage(&error) => Ok(None),
+        result => result,
+    }
+}
+
+pub(super) fn has_all_contents(rows: &Rows, intact: &HashSet<ContentId>) -> bool {
+    let mut ids = rows.entries.iter().flat_map(|entry| contents_of(entry));
+    ids.all(|id| intact.contains(&id))
+}
+
+/// Whether the content of the file has caused an error. Other errors, such as a lock or a failed read, may pass, and must cost no data.
+pub(super) fn is_damage(error: &rusqlite::Error) -> bool {
+    // An error without a code concerns the type or the number of values. `Unknown` is the code for a missing table or column.
+    matches!(
+        error.sqlite_error_code(),
+        None | Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown)
+    )
+}

@@ -1,0 +1,96 @@
+//! Reads the rows around the damaged pages of a file.
+
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, Statement};
+
+use super::check::is_damage;
+
+/// Each one has three columns.
+const TABLES: [&str; 4] = ["archives", "logs", "decisions", "contents"];
+/// The damaged places of one table that are passed. Damaged row numbers could otherwise lead in a circle.
+const MAX_GAPS: usize = 10_000;
+
+/// The end of a query.
+struct Scan {
+    last_row: Option<i64>,
+    has_met_damage: bool,
+}
+
+/// Adds the readable rows of `file` to the same tables of `target`.
+pub(super) fn copy_readable_rows(file: &Connection, target: &Connection) -> rusqlite::Result<()> {
+    // All tables must be from the same moment, although another process may write.
+    let reading = file.unchecked_transaction()?;
+    let writing = target.unchecked_transaction()?;
+    for table in TABLES {
+        match copy_table(&reading, &writing, table) {
+            Err(error) if is_damage(&error) => {}
+            result => result?,
+        }
+    }
+    writing.commit()
+}
+
+/// Reads forwards up to a damaged page, jumps until it is past that page, and reads backwards to get the rows that it has skipped.
+fn copy_table(file: &Connection, target: &Connection, table: &str) -> rusqlite::Result<()> {
+    let select = format!("SELECT rowid, * FROM {table} NOT INDEXED WHERE rowid");
+    let mut forwards = file.prepare(&format!("{select} > ? ORDER BY rowid"))?;
+    let mut backwards = file.prepare(&format!("{select} <= ? ORDER BY rowid DESC"))?;
+    let mut insert = target.prepare(&format!("INSERT OR IGNORE INTO {table} VALUES (?, ?, ?)"))?;
+
+    let mut scan = copy_rows(&mut forwards, 0, &mut insert)?;
+    let mut position = 0_i64;
+    for _ in 0..MAX_GAPS {
+        if !scan.has_met_damage || position == i64::MAX {
+            break;
+        }
+        position = position.max(scan.last_row.unwrap_or(position));
+        let mut jump = 1_i64;
+        loop {
+            position = position.saturating_add(jump);
+            jump = jump.saturating_mul(2);
+            scan = copy_rows(&mut forwards, position, &mut insert)?;
+            let is_past_damage = scan.last_row.is_some() || !scan.has_met_damage;
+            if is_past_damage || position == i64::MAX {
+                break;
+            }
+        }
+        copy_rows(&mut backwards, position, &mut insert)?;
+    }
+    Ok(())
+}
+
+fn copy_rows(
+    query: &mut Statement<'_>,
+    start: i64,
+    insert: &mut Statement<'_>,
+) -> rusqlite::Result<Scan> {
+    let mut scan = Scan {
+        last_row: None,
+        has_met_damage: false,
+    };
+    let mut rows = query.query([start])?;
+    loop {
+        let row = match rows.next() {
+            Ok(Some(row)) => row,
+            Ok(None) => return Ok(scan),
+            Err(error) if is_damage(&error) => {
+                scan.has_met_damage = true;
+                return Ok(scan);
+            }
+            Err(error) => return Err(error),
+        };
+        scan.last_row = Some(row.get(0)?);
+        let values = [row.get_ref(1)?, row.get_ref(2)?, row.get_ref(3)?];
+        if values.iter().all(is_readable) {
+            insert.execute(values.map(ToSqlOutput::Borrowed))?;
+        }
+    }
+}
+
+/// A later read of a text that is no UTF-8 would fail.
+fn is_readable(value: &ValueRef<'_>) -> bool {
+    match value {
+        ValueRef::Text(text) => str::from_utf8(text).is_ok(),
+        _ => true,
+    }
+}
