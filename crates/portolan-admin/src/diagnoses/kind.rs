@@ -23,6 +23,7 @@ pub(crate) enum DiagnosisKind {
     MissingSecret,
     Progress,
     Quarantine,
+    CannotSearch,
     Settings,
     Expired,
     Expiring,
@@ -62,6 +63,7 @@ impl DiagnosisKind {
             HoldCause::MissingSecret => Self::MissingSecret,
             HoldCause::Rollout | HoldCause::Probing => Self::Progress,
             HoldCause::Quarantine => Self::Quarantine,
+            HoldCause::CannotSearch => Self::CannotSearch,
             HoldCause::SmallGroup | HoldCause::NameClash => Self::Settings,
             _ => Self::Unknown,
         }
@@ -110,7 +112,7 @@ impl DiagnosisKind {
     }
 }
 
-const ADVICE: [(DiagnosisKind, &str, &str); 23] = [
+const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     (
         DiagnosisKind::Unavailable,
         "The source is unavailable",
@@ -190,6 +192,11 @@ const ADVICE: [(DiagnosisKind, &str, &str); 23] = [
         DiagnosisKind::Quarantine,
         "Resources are quarantined",
         "Correct them in the source, or release the quarantine. During a rollback, end the rollback first.",
+    ),
+    (
+        DiagnosisKind::CannotSearch,
+        "The quarantine cannot search a change",
+        "Correct the resource that the NACK names. Until then, these nodes take no other change of its type.",
     ),
     (
         DiagnosisKind::Settings,

@@ -428,7 +428,11 @@ impl Decisions {
         let mut next = Rollout::new(id);
         match std::mem::take(&mut self.phase) {
             Phase::Rollout(rollout) => {
-                let text = format!("rollout of {} overtaken by {id}", rollout.to);
+                let text = if rollout.to == id && !in_steps {
+                    format!("rollout of {id} ended, because the group has no nodes")
+                } else {
+                    format!("rollout of {} overtaken by {id}", rollout.to)
+                };
                 events.push((EventKind::RolloutOvertaken, text));
                 next = rollout.overtaken_by(id);
             }

@@ -58,6 +58,7 @@ mod node_group;
 mod offers;
 mod quarantine;
 mod reports;
+mod restored_rollout;
 mod retention;
 mod rollout;
 mod staging;

@@ -13,6 +13,7 @@ use super::offers::arrivals::{self, Arrivals};
 use super::offers::waking::Waking;
 use super::quarantine::{self, GroupQuarantine, second_try, votes};
 use super::reports::notices::{Notice, Notices};
+use super::restored_rollout::RestoredRollout;
 use super::retention::Retention;
 use super::rollout::{self, GroupRollout};
 use super::staging::Staging;
@@ -32,6 +33,7 @@ pub(crate) struct Group {
     pub(super) state: GroupState,
 
     pub(super) rollout: GroupRollout,
+    pub(super) restored_rollout: Option<RestoredRollout>,
     pub(super) arrivals: Arrivals,
     pub(super) quarantine: GroupQuarantine,
     pub(super) membership: Membership,
@@ -61,6 +63,7 @@ impl Group {
         membership.count_in_fleet(&state);
         Self {
             rollout: GroupRollout::default(),
+            restored_rollout: RestoredRollout::of(&state),
             arrivals: Arrivals::default(),
             quarantine: GroupQuarantine::default(),
             membership,
@@ -98,6 +101,12 @@ impl Group {
 
     /// Continues the rollout, unless the group shares it. Returns the input of a health check that must start.
     pub(crate) fn roll_out(&mut self, name: &str, now: Duration) -> Option<Canary> {
+        if let Some(restored) = &mut self.restored_rollout
+            && restored.keep_waiting(&mut self.state, now)
+        {
+            return None;
+        }
+        self.restored_rollout = None;
         self.rollout
             .advance(&mut self.state, &mut self.membership, name, now)
     }
@@ -137,7 +146,8 @@ impl Group {
             // The pass of the fleet judges a shared rollout. With another model, the group must notice if no replica does.
             let is_left_to_fleet =
                 self.shares_rollout(&state.fleet.view()) && state.model_id() == Some(to);
-            if !is_left_to_fleet {
+            let awaits_nodes = self.restored_rollout.is_some() && state.is_live();
+            if !is_left_to_fleet || awaits_nodes {
                 return true;
             }
         }

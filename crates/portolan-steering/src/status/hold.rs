@@ -50,6 +50,8 @@ pub enum HoldCause {
     /// The group is rolled back together with others, but this replica has no earlier configuration for it. Running nodes keep their
     /// configuration, and new nodes get none.
     NoEarlierConfig,
+    /// Nodes have NACKed since they reconnected, so the quarantine has no ACKed version with which it could replace a resource.
+    CannotSearch,
 }
 
 impl HoldCause {
@@ -66,6 +68,7 @@ impl HoldCause {
         Self::Rollout,
         Self::Probing,
         Self::Quarantine,
+        Self::CannotSearch,
         Self::SmallGroup,
         Self::NameClash,
     ];
@@ -87,6 +90,7 @@ impl HoldCause {
             Self::SmallGroup => "small_group",
             Self::NameClash => "name_clash",
             Self::NoEarlierConfig => "no_earlier_config",
+            Self::CannotSearch => "cannot_search",
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Replicas that do not share their decisions: standbys, failovers, and stores of any age.
 
+use std::time::Duration;
+
 use portolan_core::well_known::{ROUTE, SECRET};
 use portolan_core::{Snapshot, SnapshotWriter};
 use portolan_steering::EventKind::{RolloutCompleted, RolloutFailed, RolloutStarted, StepPassed};
-use portolan_steering::{Steering, Until};
+use portolan_steering::{HoldCause, RolloutPlan, Steering, Step, Until};
 use portolan_testkit::fixture;
-use tempfile::tempdir;
+use tempfile::{TempDir, tempdir};
 
 use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
 use crate::disk::{on_disk, open};
@@ -224,4 +226,83 @@ async fn endpoints_that_pass_a_denial_do_not_bring_the_stored_configuration_to_r
     replica.0.publication_accepted(&group);
     run(&mut fleet, 5).await;
     assert_eq!(routes(&fleet), "aaaaaaa");
+}
+
+/// A replica that has stopped with its nodes, `seconds` after the start of the rollout of `target`, and has started again.
+async fn restarted_without_nodes(directory: &TempDir, target: &Snapshot, seconds: u32) -> Replica {
+    let steering = || in_steps().with_disk(open(directory.path().join("db")));
+    let (replica, mut nodes) = fleet(steering(), 6).await;
+    replica.publish(target);
+    run(&mut nodes, seconds).await;
+    drop((replica, nodes));
+    let replica = Replica::start(steering());
+    replica.publish(target);
+    run(&mut [], 15).await;
+    replica
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_rollout_without_nodes_becomes_an_untried_model() {
+    let directory = tempdir().unwrap();
+    let replica = restarted_without_nodes(&directory, &model("b"), 2).await;
+    assert_eq!(replica.holds(), []);
+    let mut fleet = replica.envoys(9..10);
+    run(&mut fleet, 1).await;
+    assert_eq!(routes(&fleet), "b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_return_late_with_the_old_configuration_start_the_rollout_again() {
+    let directory = tempdir().unwrap();
+    let replica = restarted_without_nodes(&directory, &model("b"), 2).await;
+    let mut fleet = nodes_with(&model("a")).await;
+    move_to(&replica, &mut fleet);
+    run_sparing(&mut fleet, 5, "aaa").await;
+    assert_eq!(routes(&fleet), "bbbaaa");
+    run(&mut fleet, 20).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_rollout_that_has_failed_stays_failed_without_nodes() {
+    let directory = tempdir().unwrap();
+    let replica = restarted_without_nodes(&directory, &invalid("b"), 10).await;
+    let mut fleet = replica.envoys(9..10);
+    run(&mut fleet, 1).await;
+    assert_eq!(routes(&fleet), "a");
+    assert_eq!(replica.holds(), [HoldCause::Rollback]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_without_nodes_does_not_end_the_rollout_of_another_one_that_shares_its_file() {
+    let directory = tempdir().unwrap();
+    let step = Step::label("canary", "true").with_soak_time(Duration::from_secs(600));
+    let plan = RolloutPlan::new([step]);
+    let steering = || on_disk(&directory).with_rollout(plan.clone());
+    let (old, mut fleet) = fleet(steering(), 6).await;
+    old.publish(&model("b"));
+    run(&mut fleet, 2).await;
+    let new = Replica::start(steering());
+    new.publish(&model("b"));
+    run_sparing(&mut fleet, 60, "aaa").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_arrive_from_a_quarantine_are_reported_until_the_model_is_corrected() {
+    let steering = || Steering::builder().with_quarantine();
+    let with_cluster = |cluster| with(&model("a"), [cluster]);
+    let bad = with_cluster(fixture::static_cluster("x").bad());
+    let (owner, mut fleet) = fleet(steering(), 3).await;
+    owner.publish(&bad);
+    run(&mut fleet, 20).await;
+    assert_eq!(owner.holds(), [HoldCause::Quarantine]);
+
+    let standby = Replica::start(steering());
+    standby.publish(&bad);
+    move_to(&standby, &mut fleet);
+    run(&mut fleet, 20).await;
+    assert_eq!(standby.holds(), [HoldCause::CannotSearch]);
+    standby.publish(&with_cluster(fixture::static_cluster("x")));
+    run(&mut fleet, 5).await;
+    assert_eq!(standby.holds(), []);
 }

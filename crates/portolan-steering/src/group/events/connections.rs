@@ -27,6 +27,7 @@ impl Group {
         let is_first = state.streams.is_empty();
         let mut needs_write = false;
         if is_first {
+            self.restored_rollout = None;
             arrivals::join_withheld_change(state);
             needs_write = self.retention.note_use(state);
         }

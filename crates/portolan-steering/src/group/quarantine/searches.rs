@@ -100,10 +100,37 @@ fn start_search(state: &mut GroupState, arrivals: &mut Arrivals, id: u64, now: D
     // This also applies if no search is possible, so that later passes do not plan it again.
     stream.searched = Some(assigned.content);
     let Some(probing) = probing else {
+        if uses_unknown_resources(stream) {
+            stream.unsearchable_since.get_or_insert(now);
+        }
         return false;
     };
     stream.probing = Some(Box::new(probing));
     true
+}
+
+/// The streams that NACK, and that cannot search because they have reconnected with resources that this replica does not know.
+pub(in crate::group) fn unsearchable(state: &GroupState) -> Vec<&Stream> {
+    let mut streams = Vec::new();
+    if !state.settings.quarantines {
+        return streams;
+    }
+    for stream in state.streams.open() {
+        let has_tried = stream.unsearchable_since.is_some();
+        if has_tried && stream.is_nacking() && uses_unknown_resources(stream) {
+            streams.push(stream);
+        }
+    }
+    streams
+}
+
+/// Whether the client has a type from an earlier stream, and has not ACKed a configuration with that type on this one.
+fn uses_unknown_resources(stream: &Stream) -> bool {
+    let Some(acked) = stream.acks.last() else {
+        return stream.is_resumed;
+    };
+    let mut claims = stream.claims.iter();
+    claims.any(|(url, _)| !acked.subscriptions.has_type(url))
 }
 
 /// A search among the changed pieces of the type `url`. `None` without a safe fallback, or without such pieces.
@@ -156,8 +183,7 @@ fn fallback(
     }
     if let Some(acked) = stream.acks.last() {
         // A reconnected client ACKs its clusters before it requests its listeners. That ACK proves nothing about them.
-        let mut claims = stream.claims.iter();
-        if claims.any(|(url, _)| !acked.subscriptions.has_type(url)) {
+        if uses_unknown_resources(stream) {
             return None;
         }
         // The client may have resources of a type that the ACKed snapshot did not have.

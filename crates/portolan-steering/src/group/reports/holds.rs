@@ -9,6 +9,7 @@ use crate::configuration::ConfigId;
 use crate::decisions::Until;
 use crate::group::node_group::Group;
 use crate::group::offers::arrivals;
+use crate::group::quarantine::searches;
 use crate::group::state::{GroupState, Origin};
 use crate::quarantine::Suspect;
 use crate::status::hold::{Hold, HoldCause};
@@ -48,6 +49,7 @@ impl Group {
             holds.add_notice(HoldCause::SmallGroup, &notices.too_small.confirmed());
         }
         holds.add_notice(HoldCause::NameClash, &notices.name_clash);
+        holds.add_unsearchable(state);
         holds.add_phase(state, model.since);
         for suspect in &state.decisions().quarantine.0 {
             // A suspect is no hold while it lacks a quorum, or if only other replicas still need it.
@@ -104,7 +106,10 @@ impl Group {
         holds.retain(|hold| {
             !matches!(
                 hold.cause,
-                HoldCause::StoreDamaged | HoldCause::SmallGroup | HoldCause::NameClash
+                HoldCause::StoreDamaged
+                    | HoldCause::CannotSearch
+                    | HoldCause::SmallGroup
+                    | HoldCause::NameClash
             )
         });
         // The problems of a store come first, but a decision is the more likely reason.
@@ -152,6 +157,27 @@ impl Holds<'_> {
         if let Some((reason, since)) = notice {
             self.add(cause, reason.clone(), *since);
         }
+    }
+
+    fn add_unsearchable(&mut self, state: &GroupState) {
+        let streams = searches::unsearchable(state);
+        let Some(first) = streams
+            .iter()
+            .min_by_key(|stream| stream.unsearchable_since)
+        else {
+            return;
+        };
+        let text = format!(
+            "{} streams, such as that of {:?}, have NACKed since they reconnected; this replica does not know which resources they use instead, for example after a quarantine on another replica",
+            streams.len(),
+            first.node
+        );
+        let since = first.unsearchable_since.unwrap_or_default();
+        self.add(
+            HoldCause::CannotSearch,
+            text,
+            state.settings.clock.time_at(since),
+        );
     }
 
     /// Adds the holds that follow from a rollback, a rollout, or the model of another replica.

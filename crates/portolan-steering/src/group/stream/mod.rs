@@ -99,6 +99,8 @@ pub(crate) struct Stream {
     pub(in crate::group) probing: Option<Box<Probing>>,
     /// The content of the last search. A client gets one search for each configuration.
     pub(in crate::group) searched: Option<ConfigId>,
+    /// The time since when the client NACKs without a search, because this replica does not know the resources that it uses.
+    pub(in crate::group) unsearchable_since: Option<Duration>,
 }
 
 /// The configuration of a node that no rollout has reached, if the node need not have the served one.
@@ -160,6 +162,7 @@ impl Stream {
             has_rolled_back_pieces: false,
             probing: None,
             searched: None,
+            unsearchable_since: None,
         }
     }
 
