@@ -42,9 +42,8 @@ pub(crate) async fn record(groups: Weak<Groups>) {
         "The size of the store on the disk, without its write-ahead log"
     );
     while let Some(groups) = groups.upgrade() {
-        if let Some(disk) = &groups.stores.disk {
-            gauge!(STORE_SIZE).set(disk.size() as f64);
-        }
+        let size = groups.stores.disk.as_ref().map_or(0, |disk| disk.size());
+        gauge!(STORE_SIZE).set(size as f64);
         let now = groups.settings.clock.time();
         let mut steps = vec![0; groups.settings.steps()];
         let steering = Steering::new(groups);

@@ -1,7 +1,7 @@
 use std::fs;
 use std::path::Path;
 
-use portolan_core::well_known::{CLUSTER, SECRET};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan_core::{Snapshot, SnapshotWriter};
 use portolan_resources::build::setters::*;
 use portolan_resources::{AddTyped, build};
@@ -149,15 +149,22 @@ async fn the_file_does_not_grow_with_publications_and_forgets_cleared_groups() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_snapshots_and_unknown_files_are_not_used() {
+async fn damaged_resources_and_unknown_files_are_not_used() {
     let directory = tempdir().unwrap();
     let file = directory.path().join("db");
     drop(fleet(on_disk(&directory), 0).await);
     let execute = |sql| Connection::open(&file).unwrap().execute_batch(sql).unwrap();
     execute("UPDATE contents SET data = unhex(replace(hex(data), hex('first'), hex('worst')))");
-    assert!(restored(&directory).is_none());
+    let has_endpoints = || {
+        restored(&directory)
+            .unwrap()
+            .lookup(&ENDPOINT, "a")
+            .present()
+            .is_some()
+    };
+    assert!(!has_endpoints());
     drop(fleet(on_disk(&directory), 0).await);
-    assert!(restored(&directory).is_some());
+    assert!(has_endpoints());
 
     let error = |file: &Path| DiskStore::open(file).unwrap_err().to_string();
     execute("PRAGMA user_version = 3");

@@ -55,7 +55,7 @@ fn assert_restored(replica: &Replica, group: &str, expected: &Snapshot) {
     );
 }
 
-fn bodies(snapshot: &Snapshot) -> Vec<(String, Vec<u8>)> {
+pub(crate) fn bodies(snapshot: &Snapshot) -> Vec<(String, Vec<u8>)> {
     let resources = snapshot.sets().flat_map(|(_, set)| set.iter());
     let content = |resource: &Resource| (format!("{resource:?}"), resource.body().to_vec());
     resources.map(content).collect()

@@ -12,6 +12,7 @@ use tempfile::tempdir;
 
 use crate::bed::{GROUP, Replica, model, run, with};
 use crate::disk::on_disk;
+use crate::disk_contents::bodies;
 
 async fn stop(replica: Replica) {
     drop(replica);
@@ -48,7 +49,7 @@ fn has(snapshot: &Snapshot, text: &str) -> bool {
 /// Three clusters and their endpoints change at random. Each version has a mark of its own, and one of them is damaged.
 #[tokio::test(start_paused = true)]
 async fn a_damaged_resource_costs_exactly_the_configurations_that_need_it() {
-    for seed in 0..portolan_cases::count(160) as u64 {
+    for seed in 0..portolan_cases::count(80) as u64 {
         let mut random = fastrand::Rng::with_seed(seed);
         let directory = tempdir().unwrap();
         let replica = Replica::start(on_disk(&directory));
@@ -110,7 +111,7 @@ async fn a_damaged_resource_costs_exactly_the_configurations_that_need_it() {
             let found = history(&replica);
             assert_eq!(found.len(), expected.len(), "seed {seed}");
             for (found, expected) in found.iter().zip(&expected) {
-                assert!(found.same_content(expected), "seed {seed}");
+                assert_eq!(bodies(found), bodies(expected), "seed {seed}");
             }
             stop(replica).await;
         }

@@ -121,6 +121,8 @@ async fn a_deleted_group_keeps_its_rollback_but_no_key() {
             .await
             .unwrap();
         if has_ended {
+            // A group that has had a node keeps its history in memory.
+            run(&mut replica.envoys(0..1), 1).await;
             replica.0.group_ended(&group);
         } else {
             replica.0.clear(&group);
