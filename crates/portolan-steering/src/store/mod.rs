@@ -1,6 +1,7 @@
 //! The stores: their interfaces and implementations, and the layout of the records.
 
 mod archive_store;
+mod checksum;
 mod decision_store;
 #[cfg(feature = "disk")]
 mod disk;
