@@ -10,8 +10,9 @@ mod settings;
 mod way;
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
+use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Name, Snapshot};
 use portolan_resources::reflect::with_typed_structs_converted;
@@ -139,8 +140,7 @@ impl Evaluator {
     }
 
     fn readers_in_cluster(&self, name: &str) -> Vec<OpaqueReader> {
-        let locked = self.cluster_readers.lock();
-        let mut known = locked.unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.cluster_readers);
         let find = || OpaqueReader::in_cluster(name, &self.snapshot);
         known.entry(name.to_owned()).or_insert_with(find).clone()
     }

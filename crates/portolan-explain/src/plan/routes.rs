@@ -203,7 +203,16 @@ impl ImpactSearch<'_> {
         let requests = samples
             .iter()
             .filter_map(|sample| request_of(sample, &defaults, &pair.request));
-        let mut requests: Vec<_> = requests.collect();
+        self.probe_routes(pair, routes, requests.collect());
+    }
+
+    /// Probes with the requests that the solver has found for these routes, and with variants of them.
+    fn probe_routes(
+        &mut self,
+        pair: &HostPair<'_>,
+        routes: [Option<&Route>; 2],
+        mut requests: Vec<HttpRequest>,
+    ) {
         let Some(first) = requests.first().cloned() else {
             return self.leave_out(pair, "for which it has no request");
         };

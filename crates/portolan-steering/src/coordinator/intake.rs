@@ -78,7 +78,7 @@ impl Intake {
             if !cohort.can_grow() {
                 continue;
             }
-            let mut seen = before.remove(&cohort.id).unwrap_or(Seen {
+            let mut seen = before.remove(&cohort.id).unwrap_or_else(|| Seen {
                 first: now,
                 target: cohort.rollout.to,
                 last_growth: now,
@@ -123,7 +123,7 @@ impl Intake {
         };
         let gathering = self
             .gathering
-            .get_or_insert(Gathering::new(groups.len(), now));
+            .get_or_insert_with(|| Gathering::new(groups.len(), now));
         if gathering.groups != groups.len() {
             gathering.groups = groups.len();
             gathering.changed = now;

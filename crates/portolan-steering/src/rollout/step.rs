@@ -72,7 +72,9 @@ impl StepState {
 
     /// Starts the soak time, or extends it while canaries are missing.
     pub(super) fn soak(&mut self, soak_time: Duration, now: Duration) {
-        let mut end = self.soak_end.unwrap_or(now.saturating_add(soak_time));
+        let mut end = self
+            .soak_end
+            .unwrap_or_else(|| now.saturating_add(soak_time));
         if self.waits_for_successors(soak_time) {
             end = end.max(now + LAST_CHECK);
         }

@@ -78,7 +78,7 @@ async fn a_rollback_and_the_history_survive_a_restart() {
 async fn a_transition_continues_after_a_restart_with_a_change() {
     let warming = |cluster| {
         let mut snapshot = model(cluster).edit();
-        snapshot.remove(&portolan_core::well_known::ENDPOINT, cluster);
+        snapshot.remove(&ENDPOINT, cluster);
         snapshot.build()
     };
     let directory = tempdir().unwrap();

@@ -61,11 +61,11 @@ async fn a_damaged_resource_costs_exactly_the_configurations_that_need_it() {
             let mut next = snapshot.edit();
             match random.u8(..7) {
                 0 => {
-                    next.remove(&CLUSTER, &*name);
-                    next.remove(&ENDPOINT, &*name);
+                    next.remove(&CLUSTER, &name);
+                    next.remove(&ENDPOINT, &name);
                 }
                 1..4 => drop(
-                    next.upsert(fixture::static_cluster(&*name).source(&mark).into())
+                    next.upsert(fixture::static_cluster(&name).source(&mark).into())
                         .unwrap(),
                 ),
                 _ => drop(
@@ -87,7 +87,7 @@ async fn a_damaged_resource_costs_exactly_the_configurations_that_need_it() {
         let mut expected = Vec::new();
         for config in before {
             let mut without_endpoints = config.edit();
-            without_endpoints.remove(&ENDPOINT, &*name);
+            without_endpoints.remove(&ENDPOINT, &name);
             let without_endpoints = without_endpoints.build();
             let model_has_endpoints = snapshot.lookup(&ENDPOINT, &name).present().is_some();
             if !has(&config, &mark) {
