@@ -117,7 +117,7 @@ impl Turns {
             let needs_record = nacked.is_some() || self.was_unsettled;
             turn.report_end(client, planner, view, nacked.as_deref(), needs_record);
             self.was_complete &= turn.is_complete && !client.needs_turn;
-            let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.may_lack_clusters());
+            let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.awaits_clusters());
             turn.report_cleared_nacks(client, nacked.as_ref().is_some_and(Vec::is_empty));
             let generation = turn.generation();
             if self.settled.is_none() {

@@ -32,7 +32,8 @@ pub(crate) struct Clocks {
 impl Clocks {
     /// Whether the next stream needs none of this.
     pub(crate) fn is_empty(&self) -> bool {
-        let may_start_without_clusters = self.may_be_warming || self.cluster_stream.is_elsewhere();
+        let may_start_without_clusters =
+            self.may_be_warming || self.cluster_stream == ClusterStream::Elsewhere;
         self.waits.is_empty()
             && self.removals.is_empty()
             && !self.has_stepped_aside

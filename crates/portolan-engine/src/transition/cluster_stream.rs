@@ -12,8 +12,8 @@
 //! | The node has a CDS stream to this server. | elsewhere |
 //! | No request for clusters follows within the time limit of a wait. | elsewhere |
 //!
-//! The last row is a guess, which is good enough to end waits. It is not good enough to report that the client has the publication: a
-//! client that subscribes to the endpoints of published clusters stays [overdue](ClusterStream::Overdue), and does not settle.
+//! The last row is a guess, because a cluster can warm for longer. A subscription to the endpoints of a published cluster does not
+//! improve it: the bootstrap can have a cluster with the same name, and that Envoy would never settle.
 
 use core::time::Duration;
 
@@ -29,16 +29,6 @@ pub(super) enum ClusterStream {
     Requested,
     /// Another stream, or the bootstrap.
     Elsewhere,
-    /// The request has not come within the time limit, although the client seems to have published clusters. One of them may warm
-    /// for that long.
-    Overdue,
-}
-
-impl ClusterStream {
-    /// Whether the stream has no transitions, because it does not expect a request for clusters.
-    pub(super) fn is_elsewhere(self) -> bool {
-        matches!(self, Self::Elsewhere | Self::Overdue)
-    }
 }
 
 /// The knowledge of one stream about the request for clusters.
@@ -67,15 +57,6 @@ impl ClusterRequest {
 
     pub(super) fn note_elsewhere(&mut self) {
         self.conclude(ClusterStream::Elsewhere);
-    }
-
-    /// Ends the wait for the request at its time limit.
-    pub(super) fn give_up(&mut self, cx: &Context<'_>) {
-        if self.is_missed && subscribes_to_published_cluster(cx) {
-            self.conclude(ClusterStream::Overdue);
-        } else {
-            self.conclude(ClusterStream::Elsewhere);
-        }
     }
 
     fn conclude(&mut self, stream: ClusterStream) {
@@ -119,17 +100,4 @@ impl ClusterRequest {
         };
         cx.has_passed(since, cx.times.max_update_delay())
     }
-}
-
-/// Whether the client subscribes on this stream to the endpoints of a published cluster.
-fn subscribes_to_published_cluster(cx: &Context<'_>) -> bool {
-    let Some(endpoints) = cx.endpoints() else {
-        return false;
-    };
-    for name in endpoints.subscription().names().iter() {
-        if cx.referrers_of(cx.endpoint_type, name).next().is_some() {
-            return true;
-        }
-    }
-    false
 }

@@ -14,8 +14,9 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use portolan_core::{Name, Reference, Resource, Snapshot};
+use portolan_core::{Name, NewReference, Reference, Resource, Snapshot};
 
+use super::backends::is_idle;
 use super::changes::TypeChange;
 use super::context::Context;
 use super::empty_clusters::is_failing;
@@ -159,12 +160,25 @@ impl Preconditions<'_> {
                 if dropped.target() == cx.cluster_type.url()
                     && let Some(cluster) = old_clusters.get(dropped.name())
                     && is_failing(cx, cluster)
+                    && had_requests(cx, change, dropped)
                 {
                     let why = Obstacle::by(StepAsideReason::BackendLeft, dropped.name());
                     found.push((change.key(dropped.referrer()), why));
                 }
             });
     }
+}
+
+/// Whether the old version of a resource depended on the answers of a cluster that the new one does not name.
+fn had_requests(cx: &Context<'_>, change: &TypeChange<'_>, dropped: &NewReference) -> bool {
+    let Some(old) = change.from.get(dropped.referrer()) else {
+        return false;
+    };
+    cx.facts(old).references().iter().any(|reference| {
+        reference.target() == dropped.target()
+            && reference.name() == dropped.name()
+            && !is_idle(reference)
+    })
 }
 
 /// Finds the on-demand resources whose lookup has just ended. The request that caused the lookup waits until they are sent.

@@ -45,7 +45,7 @@ const EVENTS_PER_ITERATION: usize = 64;
 /// streams one by one, and that one would remove the clusters that the delayed routes still use.
 const CLUSTER_STREAM_POLL: Duration = Duration::from_millis(100);
 
-/// The same while only the status waits, which can last as long as a cluster warms.
+/// The same while only the status waits, which fails no request.
 const SLOW_CLUSTER_STREAM_POLL: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]

@@ -40,7 +40,7 @@ impl Planner {
                 self.cluster_request.note_elsewhere();
             }
         }
-        if self.cluster_request.stream().is_elsewhere() {
+        if self.cluster_request.stream() == ClusterStream::Elsewhere {
             // This stream has no transitions, so the client's resources do not matter.
             claim = Claim::Nothing;
         }
@@ -56,8 +56,7 @@ impl Planner {
             self.cluster_request.start_waiting(cx);
         }
         if self.cluster_request.is_overdue(cx) && self.updates.is_empty() {
-            self.cluster_request.give_up(cx);
-            self.resume.forget_claims();
+            self.note_clusters_elsewhere();
         }
     }
 
@@ -68,7 +67,7 @@ impl Planner {
 
     /// Whether the settlement waits for a request for clusters that may never come.
     pub(crate) fn may_be_unsettled_in_vain(&self) -> bool {
-        self.cluster_request.is_missed() || self.cluster_request.stream() == ClusterStream::Overdue
+        self.cluster_request.is_missed()
     }
 
     /// Stops expecting a request for clusters. The next plan ends all delays.
@@ -91,11 +90,6 @@ impl Planner {
         let is_expected = self.cluster_request.stream() == ClusterStream::Expected
             && (self.resume.has_claims() || self.overriding.is_active());
         is_expected || self.cluster_request.is_missed()
-    }
-
-    /// Like [`awaits_clusters`](Self::awaits_clusters), but also after the server has stopped waiting for the request.
-    pub(crate) fn may_lack_clusters(&self) -> bool {
-        self.awaits_clusters() || self.cluster_request.stream() == ClusterStream::Overdue
     }
 
     /// Whether the client requested a type since the last plan. It may have resources that must not be removed yet.

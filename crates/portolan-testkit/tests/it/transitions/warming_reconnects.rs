@@ -143,16 +143,17 @@ fn resumed_without_clusters(source: &TestSource, endpoints: &[&str]) -> Pair<Pla
 }
 
 #[test]
-fn after_the_time_limit_only_the_endpoints_of_a_published_cluster_keep_a_client_unsettled() {
-    for (endpoints, settles) in [(&["a"][..], false), (&["own"], true), (&[], true)] {
+fn a_client_that_requests_no_clusters_settles_at_the_time_limit() {
+    // Its bootstrap can have an EDS cluster, also with the name of a published one.
+    for endpoints in [&["a"][..], &["own"], &[]] {
         let source = TestSource::new();
         source.put(inline(&["a"], "a"));
         source.put([fixture::endpoints("own", "1")]);
         let mut pair = resumed_without_clusters(&source, endpoints);
         pair.advance(times().max_update_delay() - secs(1));
         assert!(!has_settled(&pair.take_events()), "{endpoints:?}");
-        pair.advance(secs(60));
-        assert_eq!(has_settled(&pair.take_events()), settles, "{endpoints:?}");
+        pair.advance(secs(2));
+        assert!(has_settled(&pair.take_events()), "{endpoints:?}");
     }
 }
 

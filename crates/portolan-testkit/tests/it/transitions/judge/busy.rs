@@ -88,6 +88,27 @@ fn routes_do_not_wait_after_their_old_backend_was_scaled_to_zero() {
 }
 
 #[test]
+fn an_empty_cluster_shortens_a_wait_only_if_its_weight_was_above_zero() {
+    let moved = [Route(0, 0, Some(New(Late)))];
+    let with_weight = |percent| [Spare(Eds), Empty(0), Canary(0, 0, Old(0), percent)];
+    expect(&[], &with_weight(0), &[(&moved, 6)]);
+    expect(&[BackendLeft], &with_weight(5), &[(&moved, 6)]);
+}
+
+#[test]
+fn a_replaced_backend_ends_a_wait_only_if_its_weight_was_above_zero() {
+    let with_weight = |percent| [Spare(Eds), Canary(0, 0, Old(0), percent)];
+    let late = Some(New(Late));
+    for change in [Route(0, 0, late), Filter(0, late)] {
+        for (replaced, reason) in [(Empty(1), BackendLeft), (Reuse(1), ClusterReplaced)] {
+            expect(&[], &with_weight(0), &[(&[change, replaced], 6)]);
+            expect(&[], &with_weight(0), &[(&[change], 3), (&[replaced], 3)]);
+            expect(&[reason], &with_weight(5), &[(&[change, replaced], 6)]);
+        }
+    }
+}
+
+#[test]
 fn an_internal_listener_waits_with_its_callers() {
     let first = [Hop(0, 0), Hop(0, 1)];
     let (opened, closed) = (Route(INNER, 1, Some(Old(0))), Route(0, 1, None));
