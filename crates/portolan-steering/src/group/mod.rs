@@ -50,7 +50,7 @@
 //! | `quarantine/` | searches, votes, and the end of a quarantine |
 //! | `fleet/` | the group in a shared rollout or a rollback of all groups |
 //! | `reports/` | the status, the holds and the warnings |
-//! | `staging`, `retention` | slow disks; groups without nodes |
+//! | `staging`, `retention`, `restored_rollout` | slow disks; groups without nodes; a rollout from the disk whose nodes do not return |
 
 mod events;
 mod fleet;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan_core::{Snapshot, SnapshotWriter};
@@ -106,35 +105,28 @@ async fn an_inline_key_leaves_with_its_last_configuration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_group_keeps_its_rollback_but_no_key() {
-    for has_ended in [true, false] {
-        let directory = tempdir().unwrap();
-        let steering = on_disk(&directory)
-            .with_stored_secrets()
-            .keeping_histories();
-        let replica = Replica::start(steering);
-        let group = GROUP.to_owned();
-        let good = replica.publish(&with_inline_key(&with_secret("a", 0), 1));
-        replica.publish(&with_secret("b", 2));
-        let steering = replica.0.steering();
-        steering
-            .rollback(GROUP, good, Until::Released)
-            .await
-            .unwrap();
-        if has_ended {
-            // A group that has had a node keeps its history in memory.
-            run(&mut replica.envoys(0..1), 1).await;
-            replica.0.group_ended(&group);
-        } else {
-            replica.0.clear(&group);
-            tokio::time::sleep(Duration::from_secs(26 * 3600)).await;
-        }
-        assert_eq!(stop(replica, &directory).await, [0; 0], "{has_ended}");
+    let directory = tempdir().unwrap();
+    let steering = on_disk(&directory)
+        .with_stored_secrets()
+        .keeping_histories();
+    let replica = Replica::start(steering);
+    let group = GROUP.to_owned();
+    let good = replica.publish(&with_inline_key(&with_secret("a", 0), 1));
+    replica.publish(&with_secret("b", 2));
+    let steering = replica.0.steering();
+    steering
+        .rollback(GROUP, good, Until::Released)
+        .await
+        .unwrap();
+    // A group that has had a node keeps its history in memory.
+    run(&mut replica.envoys(0..1), 1).await;
+    replica.0.group_ended(&group);
+    assert_eq!(stop(replica, &directory).await, [0; 0]);
 
-        let replica = start(&directory);
-        replica.publish(&with_secret("b", 2));
-        run(&mut [], 1).await;
-        assert_eq!(replica.status().served, good);
-    }
+    let replica = start(&directory);
+    replica.publish(&with_secret("b", 2));
+    run(&mut [], 1).await;
+    assert_eq!(replica.status().served, good);
 }
 
 /// SQLite moves small rows between pages while other groups come and go.
