@@ -14,7 +14,7 @@ use crate::{ErrorDetail, Event, Nonce, Variant};
 const MAX_ECHO: usize = 64;
 /// The code of Envoy's NACKs.
 const INTERNAL: i32 = 13;
-const SKIPPED: &str = "Envoy NACKed this version before it reconnected, and does not load it again";
+const SKIPPED: &str = "Envoy NACKed this version earlier, and does not load it again";
 /// The errors of Envoy's unified mux for a SotW response that lacks a secret or an extension configuration.
 const LACKING: [&str; 2] = ["Missing SDS resources", "Unexpected number of resources"];
 

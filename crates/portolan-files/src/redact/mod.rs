@@ -62,14 +62,18 @@ pub fn secret_values(type_url: &str, body: &[u8]) -> Vec<Vec<u8>> {
     redactor.any(type_url, body, Sensitivity::Public);
     let mut values = redactor.values.unwrap_or_default();
 
-    // A parser of a secret, such as a file of passwords, quotes only the invalid line. Envoy's messages end at a NUL.
+    // A parser of a secret, such as a file of passwords, quotes only the invalid line.
     let mut lines = Vec::new();
     for text in values.iter().filter_map(|value| str::from_utf8(value).ok()) {
         let long = text
-            .split(['\n', '\0'])
+            .lines()
             .map(str::trim)
             .filter(|line| line.len() >= MIN_LINE);
         lines.extend(long.map(Vec::from));
+        // Envoy's message ends at a NUL, without a sign that it was cut.
+        if let Some((start, _)) = text.split_once('\0') {
+            lines.push(start.into());
+        }
     }
     values.extend(lines);
     values.sort_unstable();

@@ -45,7 +45,11 @@ fn find_in_object(
     let type_in = |member: &str| message_type(members.get(member)?.as_str()?);
     let message = type_in("@type").or_else(|| message.cloned());
     for (name, value) in members {
-        if has_key(name.as_bytes()) || is_misplaced_secret(value, message.as_ref(), sensitivity) {
+        let is_stray_key = sensitivity == Sensitivity::Secret && !is_known(name, message.as_ref());
+        if has_key(name.as_bytes())
+            || is_stray_key
+            || is_misplaced_secret(value, message.as_ref(), sensitivity)
+        {
             found.push(name.clone());
         }
         let Some(message) = &message else {
@@ -67,6 +71,17 @@ fn find_in_object(
             find_secrets(value, None, sensitivity, found);
         }
     }
+}
+
+/// Whether the schema expects a member with this name.
+fn is_known(name: &str, message: Option<&MessageDescriptor>) -> bool {
+    let Some(message) = message else {
+        return false;
+    };
+    name == "@type"
+        || message.is_map_entry()
+        || message.get_field_by_name(name).is_some()
+        || message.get_field_by_json_name(name).is_some()
 }
 
 /// Whether the name of a member with this value can be a secret. In YAML, `{key:abc}` is the name `key:abc` without a value.

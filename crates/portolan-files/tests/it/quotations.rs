@@ -118,9 +118,9 @@ fn the_values_of_a_secret_include_its_base64_and_its_lines_but_no_path() {
 
 #[test]
 fn the_values_of_a_secret_include_its_start_before_a_nul() {
-    let credentials = json!([{ "key": "first part\u{0}rest" }]);
+    let credentials = json!([{ "key": "start\u{0}rest" }]);
     let keys = json!({ "@type": format!("{TYPE}{KEYS}"), "credentials": credentials });
-    assert!(values_of(keys).contains(&"first part".to_owned()));
+    assert!(values_of(keys).contains(&"start".to_owned()));
 }
 
 #[test]
@@ -132,6 +132,16 @@ fn a_typed_struct_with_mistakes_has_the_values_that_its_json_has() {
         "value": { "credentials": credentials, "forwarding": "yes" },
     });
     assert_eq!(values_of(message), ["123", "key:two", "one"]);
+}
+
+#[test]
+fn the_keys_of_an_object_in_place_of_a_secret_are_secrets() {
+    let message = json!({
+        "@type": format!("{TYPE}xds.type.v3.TypedStruct"),
+        "type_url": format!("{TYPE}{KEYS}"),
+        "value": { "credentials": [{ "key": { "hush": true } }] },
+    });
+    assert_eq!(values_of(message), ["hush"]);
 }
 
 #[test]
