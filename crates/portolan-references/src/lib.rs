@@ -34,6 +34,7 @@ pub use self::health::has_only_unhealthy;
 pub use self::moves::{Moves, Shift};
 #[doc(hidden)]
 pub use self::names::inner_name;
+#[doc(hidden)]
 pub use self::subsets::loses_subset;
 
 /// Finds the references of Envoy's resources, and the conditions under which they are ready.

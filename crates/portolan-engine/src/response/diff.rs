@@ -51,7 +51,11 @@ impl Changes {
             return own.by_name();
         }
         let diff = delivered.diff_to(set);
-        if delivered.exceptions().next().is_none() && covers_all(subscription, &diff) {
+        // The difference lists a resource that became pending as removed, but the client keeps it.
+        let has_new_pending =
+            set.has_pending() && diff.removals().iter().any(|name| set.is_pending(name));
+        let has_exceptions = delivered.exceptions().next().is_some();
+        if !has_exceptions && !has_new_pending && covers_all(subscription, &diff) {
             return Self::Shared(diff);
         }
         let differing = diff.upserts().len() + diff.removals().len();
