@@ -1,8 +1,8 @@
 //! Content hashing with SHA-256, truncated to 128 bits. A cryptographic hash is necessary because tenants can share a
 //! control plane: it prevents anyone from crafting two contents with the same version.
 //!
-//! A build that has *ring* for TLS also hashes with it. On a processor without instructions for SHA-256, its assembly code needs
-//! about two thirds of the time of `sha2`, and hashing is the largest cost of a change of a mesh's routes.
+//! A build that has *ring* for TLS also hashes with it. On a processor without instructions for SHA-256, its assembly code is
+//! faster than `sha2`, and hashing is the largest cost of a change of a mesh's routes.
 
 #[cfg(not(feature = "ring"))]
 use sha2::Digest as _;
