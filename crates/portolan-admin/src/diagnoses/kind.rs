@@ -156,7 +156,7 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     (
         DiagnosisKind::Store,
         "A store fails",
-        "If the reason names a step, take it. Otherwise, check the disk and whether another process locks the file. Repair the store before you restart the control plane, which keeps retrying.",
+        "If the reason names a step, take it. Otherwise, check the store that it names: etcd, or the disk and whether another process locks the file. Repair the store before you restart the control plane, which keeps retrying.",
     ),
     (
         DiagnosisKind::StoreDamaged,

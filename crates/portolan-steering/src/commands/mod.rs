@@ -179,6 +179,7 @@ impl Steering {
                 since,
             });
         }
+        holds.extend(self.groups.hold_of_slow_store());
         holds.extend(self.groups.holds_of_disk());
         holds.append(&mut of_groups);
         holds

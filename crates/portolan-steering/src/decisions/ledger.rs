@@ -28,6 +28,9 @@ pub(crate) struct GroupLedger {
     /// Whether the group has no record, so that its decisions follow from the fleet and from this replica alone.
     #[serde(default)]
     is_local: bool,
+    /// Whether the decisions are from a store that other replicas use. Earlier releases stored none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_shared: bool,
     /// The number of pending changes from an earlier process.
     #[serde(skip)]
     inherited: usize,
@@ -44,6 +47,15 @@ impl GroupLedger {
 
     pub(crate) fn is_local(&self) -> bool {
         self.is_local
+    }
+
+    /// Call it at the start. After a change from the disk to a shared store or back, the new store has never had these decisions, and
+    /// so has not lost them. They then count as local ones: they stay at any age, but give way to the decisions of other replicas.
+    pub(crate) fn set_store(&mut self, is_shared: bool) {
+        if self.is_shared != is_shared && self.stored().decided().is_some() {
+            self.is_local = true;
+        }
+        self.is_shared = is_shared;
     }
 
     pub(crate) fn set_link(&mut self, link: Link) {

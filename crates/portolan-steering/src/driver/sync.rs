@@ -1,8 +1,10 @@
 //! Exchanges the decisions of a group with the store, and the configurations that they refer to.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use portolan_core::internal::lock;
 use portolan_core::well_known::SECRET;
@@ -17,6 +19,9 @@ use crate::registry::key;
 use crate::replication::{Proposal, StoredKey, replicate};
 use crate::status::event::Event;
 use crate::store::{Found, Record, StoreError, Upload};
+
+/// How long nodes wait for the first read of a slow store. A store that does not answer at all fails before.
+const FIRST_READ: Duration = Duration::from_secs(6);
 
 /// One exchange of the record of a group.
 struct GroupKey<'a> {
@@ -63,7 +68,11 @@ impl Driver {
 
     pub(crate) async fn sync(&self) -> Result<(), StoreError> {
         let mut upload = self.syncing.lock().await;
-        let result = self.exchange(&mut upload).await;
+        let result = tokio::select! {
+            biased;
+            result = self.exchange(&mut upload) => result,
+            never = self.limit_first_read() => match never {},
+        };
         let error = self
             .change(|group| group.set_store_error(result.as_ref().err().map(ToString::to_string)));
         if error.is_some() {
@@ -71,6 +80,24 @@ impl Driver {
         }
         self.log_error(error, "the decision store failed");
         result
+    }
+
+    /// Nodes get nothing before the first read, not even endpoints. A slow store therefore counts as a failing one until then.
+    async fn limit_first_read(&self) -> Infallible {
+        let is_unread = || {
+            let group = self.group();
+            group.revision.is_none() && group.store_error.is_none()
+        };
+        while self.settings.is_shared && is_unread() {
+            sleep(FIRST_READ).await;
+            if let Some((text, _)) = self.stores.records.deadline.slowness()
+                && is_unread()
+            {
+                let error = self.change(|group| group.set_store_error(Some(text)));
+                self.log_error(error, "the decision store failed");
+            }
+        }
+        std::future::pending().await
     }
 
     async fn exchange(&self, upload: &mut Option<Upload>) -> Result<(), StoreError> {

@@ -32,5 +32,5 @@ pub(crate) use self::state::{FleetChange, FleetState};
 pub use self::status::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };
-pub(crate) use self::sync::Unreadable;
+pub(crate) use self::sync::{STATE as STATE_KEY, Unreadable};
 pub(crate) use self::withheld::WithheldChanges;

@@ -23,7 +23,7 @@ use crate::status::event::Event;
 use crate::store::StoreError;
 
 const PREFIX: &str = "fleet/";
-const STATE: &str = "fleet/decisions";
+pub(crate) const STATE: &str = "fleet/decisions";
 const REPORTS: &str = "fleet/reports/";
 /// The least time between two exchanges.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -116,6 +116,21 @@ impl Groups {
             .collect()
     }
 
+    /// A slow disk is a hold of the groups that wait for it.
+    pub(crate) fn hold_of_slow_store(&self) -> Option<Hold> {
+        if !self.settings.is_shared {
+            return None;
+        }
+        let (reason, age) = self.stores.records.deadline.slowness()?;
+        let clock = &self.settings.clock;
+        Some(Hold {
+            group: String::new(),
+            cause: HoldCause::StoreSlow,
+            reason,
+            since: clock.time_at(clock.elapsed().saturating_sub(age)),
+        })
+    }
+
     /// The problems that the start has found in the file.
     pub(crate) fn holds_of_disk(&self) -> Vec<Hold> {
         let mut holds = Vec::new();

@@ -25,7 +25,8 @@ pub struct Hold {
 pub enum HoldCause {
     /// The disk or the decision store returns errors, lacks a configuration, or may have lost decisions.
     StoreFailed,
-    /// A write to the disk takes long. Endpoints, secrets and runtime layers go ahead, and the configuration waits.
+    /// A write to the disk takes long. Endpoints, secrets and runtime layers go ahead, and the configuration waits. Or a shared
+    /// decision store answers slowly.
     StoreSlow,
     /// The check at the start set damaged parts of the file aside. This is a warning.
     StoreDamaged,

@@ -2,10 +2,13 @@
 
 mod archive_store;
 mod checksum;
+mod deadline;
 mod decision_store;
 #[cfg(feature = "disk")]
 mod disk;
 mod memory;
+#[cfg(feature = "disk")]
+mod moving;
 mod records;
 
 pub(crate) use self::archive_store::{ArchiveStore, Receipt, Removal, Save};

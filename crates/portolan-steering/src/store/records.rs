@@ -17,7 +17,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::checksum::{has_wrong_checksum, with_checksum};
-use super::decision_store::{DecisionStore, StoreError, StoreFuture};
+use super::deadline::Deadline;
+use super::decision_store::{DecisionStore, StoreError};
 use super::memory::MemoryStore;
 use crate::archive::{Archive, Encoder, Secrets, decode, with_padding};
 use crate::configuration::types::ConfigTypes;
@@ -28,8 +29,6 @@ use crate::registry::key::{with_suffix, without_suffix};
 const FORMAT: u32 = 1;
 const PREFIX: &str = "decisions/";
 const MAX_VALUE: usize = 1 << 20;
-/// The deadline of one operation.
-const DEADLINE: Duration = Duration::from_secs(5);
 /// A watch on a broken connection may never return.
 const MAX_WATCH: Duration = Duration::from_secs(10);
 
@@ -39,6 +38,7 @@ pub(crate) struct Records {
     /// `None` if the store is the memory of this process, which may have all secrets.
     secrets: Option<Secrets>,
     count: AtomicUsize,
+    pub(crate) deadline: Deadline,
     encoding: tokio::sync::Mutex<()>,
 }
 
@@ -134,6 +134,7 @@ impl Records {
             store,
             secrets: Some(secrets),
             count: AtomicUsize::new(0),
+            deadline: Deadline::default(),
             encoding: tokio::sync::Mutex::default(),
         }
     }
@@ -184,7 +185,7 @@ impl Records {
 
     /// The revision of the store, and those of the records by group.
     pub(crate) async fn list(&self) -> Result<(u64, BTreeMap<String, u64>), StoreError> {
-        let (revision, keys) = in_time(self.store.list(PREFIX)).await?;
+        let (revision, keys) = self.deadline.run(self.store.list(PREFIX)).await?;
         self.count.store(keys.len(), Ordering::Relaxed);
         let groups = keys
             .iter()
@@ -207,7 +208,7 @@ impl Records {
         &self,
         prefix: &str,
     ) -> Result<(u64, BTreeMap<String, u64>), StoreError> {
-        let (revision, keys) = in_time(self.store.list(prefix)).await?;
+        let (revision, keys) = self.deadline.run(self.store.list(prefix)).await?;
         Ok((revision, keys.into_iter().collect()))
     }
 
@@ -216,7 +217,7 @@ impl Records {
         &self,
         key: &str,
     ) -> Result<(u64, Result<T, String>), StoreError> {
-        Ok(match in_time(self.store.get(key)).await? {
+        Ok(match self.deadline.run(self.store.get(key)).await? {
             Some((revision, bytes)) => (revision, parse(&bytes).map(|it: Versioned<T>| it.value)),
             None => (0, Ok(T::default())),
         })
@@ -244,7 +245,9 @@ impl Records {
                 "the value of {key} is larger than 1 MiB"
             )));
         }
-        in_time(self.store.swap(key, revision, bytes)).await
+        self.deadline
+            .run(self.store.swap(key, revision, bytes))
+            .await
     }
 
     /// Reads the record of a group key. Replicas can disagree on which of two keys gets a name, but they find the same records.
@@ -281,7 +284,11 @@ impl Records {
         group: &str,
     ) -> Result<(u64, Result<Record, StoreError>), StoreError> {
         Ok(
-            match in_time(self.store.get(&format!("{PREFIX}{group}"))).await? {
+            match self
+                .deadline
+                .run(self.store.get(&format!("{PREFIX}{group}")))
+                .await?
+            {
                 Some((revision, bytes)) => (revision, parse(&bytes).map_err(|it| unreadable(&it))),
                 None => (0, Ok(Record::default())),
             },
@@ -293,10 +300,7 @@ impl Records {
         &self,
         record: &Record,
     ) -> Result<Option<Vec<Config>>, StoreError> {
-        let mut bytes = Vec::new();
-        for key in &record.content.keys {
-            bytes.extend(in_time(self.store.get(key)).await?.unwrap_or_default().1);
-        }
+        let bytes = self.read_parts(record).await?;
         let checksum = record.content.checksum;
         let _encoding = self.encoding.lock().await;
         let decoding = spawn_blocking(move || match digest([&bytes]) == checksum {
@@ -360,6 +364,35 @@ impl Records {
         self.replace(group, revision, Some(bytes), obsolete).await
     }
 
+    /// Writes the record of another store with its parts, unchanged. Returns whether the record still had this revision here.
+    #[cfg(feature = "disk")]
+    pub(super) async fn copy_from(
+        &self,
+        source: &Self,
+        group: &str,
+        revision: u64,
+        mut record: Record,
+    ) -> Result<bool, StoreError> {
+        let upload = Upload {
+            configs: record.content.configs.clone(),
+            secrets: record.content.secrets.unwrap_or(Secrets::Store),
+            bytes: source.read_parts(&record).await?.into(),
+            checksum: record.content.checksum,
+        };
+        record.written = SystemTime::now();
+        self.write(group, revision, &mut record, Some(&upload))
+            .await
+    }
+
+    async fn read_parts(&self, record: &Record) -> Result<Vec<u8>, StoreError> {
+        let mut bytes = Vec::new();
+        for key in &record.content.keys {
+            let part = self.deadline.run(self.store.get(key)).await?;
+            bytes.extend(part.unwrap_or_default().1);
+        }
+        Ok(bytes)
+    }
+
     pub(crate) async fn delete(&self, group: &str, revision: u64) -> Result<bool, StoreError> {
         self.replace(group, revision, None, self.parts(group).await?)
             .await
@@ -372,11 +405,13 @@ impl Records {
         value: Option<Vec<u8>>,
         obsolete: Vec<(String, u64)>,
     ) -> Result<bool, StoreError> {
-        let is_written = in_time(
-            self.store
-                .swap(&format!("{PREFIX}{group}"), revision, value),
-        )
-        .await?;
+        let is_written = self
+            .deadline
+            .run(
+                self.store
+                    .swap(&format!("{PREFIX}{group}"), revision, value),
+            )
+            .await?;
         if is_written {
             self.discard(obsolete).await;
         }
@@ -386,7 +421,9 @@ impl Records {
     /// Deletes parts as far as possible. The next upload deletes the others.
     async fn discard(&self, parts: Vec<(String, u64)>) {
         for (key, revision) in parts {
-            if in_time(self.store.swap(&key, revision, None))
+            if self
+                .deadline
+                .run(self.store.swap(&key, revision, None))
                 .await
                 .is_err()
             {
@@ -396,7 +433,11 @@ impl Records {
     }
 
     async fn parts(&self, group: &str) -> Result<Vec<(String, u64)>, StoreError> {
-        Ok(in_time(self.store.list(&directory(group))).await?.1)
+        Ok(self
+            .deadline
+            .run(self.store.list(&directory(group)))
+            .await?
+            .1)
     }
 
     async fn upload(&self, group: &str, upload: &Upload) -> Result<Content, StoreError> {
@@ -414,9 +455,13 @@ impl Records {
         let mut keys = Vec::new();
         for (number, part) in bytes.chunks(MAX_VALUE).enumerate() {
             let key = format!("{prefix}{number}");
-            if let Err(error) = in_time(self.store.swap(&key, 0, Some(part.to_vec()))).await {
+            if let Err(error) = self
+                .deadline
+                .run(self.store.swap(&key, 0, Some(part.to_vec())))
+                .await
+            {
                 // Each retry would otherwise leave more parts in a store that is nearly full.
-                self.discard(in_time(self.store.list(&prefix)).await?.1)
+                self.discard(self.deadline.run(self.store.list(&prefix)).await?.1)
                     .await;
                 return Err(error);
             }
@@ -450,13 +495,4 @@ fn unreadable(problem: &str) -> StoreError {
     StoreError::new(format!(
         "cannot read the stored decisions: {problem}; release the group to discard them"
     ))
-}
-
-async fn in_time<T>(operation: StoreFuture<'_, T>) -> Result<T, StoreError> {
-    let late = |_| {
-        StoreError::new(format!(
-            "the decision store did not answer within {DEADLINE:?}"
-        ))
-    };
-    timeout(DEADLINE, operation).await.map_err(late)?
 }

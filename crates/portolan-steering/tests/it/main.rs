@@ -16,6 +16,7 @@ mod keys;
 mod lost_canaries;
 mod mesh;
 mod model;
+mod moved_decisions;
 mod nacked_rollout;
 mod quarantine;
 mod released;

@@ -13,6 +13,8 @@ pub(crate) enum Link {
     Works,
     Fails,
     Hangs,
+    /// Each operation takes 4 s.
+    IsSlow,
     /// Only writes fail.
     IsFull,
 }
@@ -55,6 +57,10 @@ impl Remote {
         match self.link() {
             Link::Fails => Err(StoreError::new("the link is down")),
             Link::Hangs => pending().await,
+            Link::IsSlow => {
+                sleep(Duration::from_secs(4)).await;
+                Ok(self.direct())
+            }
             Link::Works | Link::IsFull => Ok(self.direct()),
         }
     }

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use portolan_core::SnapshotWriter;
 use portolan_steering::{
-    ConfigId, DecisionStore, DiskStore, MemoryStore, Steering, SteeringError, Until,
+    ConfigId, DecisionStore, DiskStore, HoldCause, MemoryStore, Steering, SteeringError, Until,
 };
 use portolan_testkit::fixture;
 use tokio::time::{advance, timeout};
@@ -316,4 +316,27 @@ async fn a_command_for_a_rollout_that_another_replica_has_ended_is_an_error() {
         ),
         "{results:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_store_is_reported_and_delays_no_endpoints_after_a_start() {
+    let remote = Remote::default();
+    let steering = || Steering::builder().with_decisions(remote.clone());
+    let (replica, mut fleet) = fleet(steering(), 3).await;
+    roll_back(&replica, &mut fleet, Until::Released).await;
+    remote.set(Link::IsSlow);
+    let replica = Replica::start(steering());
+    replica.publish(&with(&model("b"), [fixture::endpoints("a", "second")]));
+    for envoy in &mut fleet {
+        envoy.connect_to(&replica.0);
+    }
+    // The first read of the group ends after 12 s.
+    run(&mut fleet, 7).await;
+    assert_eq!(fleet[0].client.endpoints("a"), Some("host=second"));
+    run(&mut fleet, 60).await;
+    assert_eq!(routes(&fleet), "aaa");
+    assert_eq!(replica.holds(), [HoldCause::StoreSlow, HoldCause::Rollback]);
+    remote.set(Link::Works);
+    run(&mut fleet, 20).await;
+    assert_eq!(replica.holds(), [HoldCause::Rollback]);
 }

@@ -300,6 +300,10 @@ impl Group {
             types: self.state.settings.types.clone(),
             ..Archive::default()
         };
+        self.state
+            .archive
+            .ledger
+            .set_store(self.state.settings.is_shared);
         self.membership.forget_decisions();
         self.follower = Follower::default();
     }

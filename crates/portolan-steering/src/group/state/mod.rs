@@ -63,6 +63,7 @@ impl GroupState {
     ) -> Self {
         archive.types = settings.types.clone();
         archive.follow_clock(Boot::read());
+        archive.ledger.set_store(settings.is_shared);
         let ledger = &archive.ledger;
         let had_decisions_on_disk =
             ledger.written().is_some() || ledger.decisions().decided().is_some();

@@ -20,7 +20,8 @@ use super::waited::Waited;
 use super::writer::Writer;
 use crate::archive::Secrets;
 use crate::store::archive_store::{ArchiveStore, Receipt, Restored, Save};
-use crate::store::{DecisionStore, StoreError, StoreFuture};
+use crate::store::moving::move_decisions;
+use crate::store::{DecisionStore, Records, StoreError, StoreFuture};
 
 /// The time between two checks for decisions of other processes.
 const POLL: Duration = Duration::from_millis(100);
@@ -192,6 +193,18 @@ impl DiskStore {
         tokio::task::spawn_blocking(copy)
             .await
             .map_err(StoreError::new)?
+    }
+
+    /// Moves the rollbacks and quarantines that a process without `with_decisions` has written to the store that this process will
+    /// use. Call it before the start of steering.
+    ///
+    /// # Errors
+    /// A store fails, or other replicas have decided otherwise. The file then keeps its decisions.
+    #[doc(hidden)]
+    pub async fn move_decisions_to(&self, shared: impl DecisionStore) -> Result<(), StoreError> {
+        // The configurations are copied as they are, so the setting for secrets has no effect.
+        let disk = Records::new(Box::new(self.clone()), Secrets::Omit);
+        move_decisions(&disk, &Records::new(Box::new(shared), Secrets::Omit)).await
     }
 
     fn run<T: Send + 'static>(
