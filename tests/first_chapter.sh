@@ -31,7 +31,8 @@ git) install=(--locked --git "$PORTOLAN" portolan-cli) ;;
 packages)
     mkdir .cargo
     echo '[patch.crates-io]' >.cargo/config.toml
-    for package in "$PORTOLAN"/*; do
+    # Cargo also resolves the optional dependency of the command on an adapter.
+    for package in "$PORTOLAN"/* "$PORTOLAN"/../../adapters/packages/portolan-etcd-*; do
         name=$(basename "$package")
         echo "${name%-*} = { path = \"$package\" }" >>.cargo/config.toml
     done

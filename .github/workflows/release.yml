@@ -48,11 +48,14 @@ jobs:
       - if: matrix.linking == 'glibc'
         run: |
           docker run --rm --volume "$PWD:/source" --volume "$(rustc --print sysroot):/rust:ro" --workdir /source almalinux:9 \
-            bash -c 'dnf install --assumeyes --quiet findutils gcc && PATH=/rust/bin:$PATH .ci/build-command out'
+            bash -c 'dnf install --assumeyes --quiet --enablerepo=crb findutils gcc protobuf-compiler protobuf-devel &&
+              PATH=/rust/bin:$PATH .ci/build-command out'
       - if: matrix.linking == 'macos'
-        run: .ci/build-command out
+        run: brew install protobuf && .ci/build-command out
       - if: matrix.linking == 'static'
-        run: .ci/build-command --static out
+        run: |
+          sudo apt-get update -qq && sudo apt-get install -y -qq --no-install-recommends protobuf-compiler libprotobuf-dev
+          .ci/build-command --static out
       - run: out/portolan check deploy/compose/resources --deny-warnings
       - run: tar -czf ${{ matrix.name }}.tar.gz -C out portolan LICENSE THIRD-PARTY-LICENSES.txt
       - uses: actions/upload-artifact@v7

@@ -16,7 +16,7 @@ metadata:
   name: portolan
 spec:
   serviceName: portolan
-  # Each replica would have its own rollouts and rollbacks. Proxies keep their configuration while this one restarts.
+  # Proxies keep their configuration while it restarts. Several replicas need etcd, see ../kubernetes-etcd.
   replicas: 1
   selector:
     matchLabels:

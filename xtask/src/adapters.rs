@@ -13,6 +13,10 @@ pub(crate) const DIRECTORY: &str = "adapters";
 /// The option of cargo that `portolan-kubernetes` needs without a program, which would select a version of the API.
 pub(crate) const OLDEST_KUBERNETES: &str = "--features=k8s-openapi/earliest";
 
+/// The package of the command. Its feature [`COMMAND_WITH_ETCD`] uses an adapter, so it is published after them.
+pub(crate) const COMMAND: &str = "portolan-cli";
+pub(crate) const COMMAND_WITH_ETCD: &str = "--features=portolan-cli/etcd";
+
 pub(crate) fn metadata(workspace: &Workspace) -> Result<Metadata> {
     Metadata::load_in(workspace, DIRECTORY)
 }
@@ -31,6 +35,16 @@ pub(crate) fn kubernetes(workspace: &Workspace) -> Result<String> {
     tools::require(workspace, "etcd")?;
     let version = tools::require(workspace, "kube-apiserver")?;
     let mut test = cargo(workspace, "test --quiet --tests -- --ignored --nocapture");
+    succeed(test.env("ENVOY_BIN", interop::envoy(workspace)?))?;
+    Ok(version)
+}
+
+/// Runs the tests of `portolan serve --etcd`.
+pub(crate) fn replicas(workspace: &Workspace) -> Result<String> {
+    tools::require(workspace, "protoc")?;
+    let version = tools::require(workspace, "etcd")?;
+    let mut test = workspace.cargo(["test", "--quiet", "--package", COMMAND, COMMAND_WITH_ETCD]);
+    test.args(["--test", "it", "--", "--include-ignored", "etcd"]);
     succeed(test.env("ENVOY_BIN", interop::envoy(workspace)?))?;
     Ok(version)
 }

@@ -67,6 +67,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("old-envoy", "the oldest tested Envoy obeys", interop::old),
     gate("codegen", "generated code is up to date", codegen::check),
     gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
+    gate("replicas", "replicas of `serve` judge together while etcd or one of them is killed", adapters::replicas),
     gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("package", "each library builds from its package", package::run),

@@ -3,27 +3,29 @@
 use anyhow::{Context, Result};
 
 use crate::metadata::Metadata;
-use crate::tools;
 use crate::workspace::{Workspace, succeed};
+use crate::{adapters, tools};
 
 /// The directories of all cargo workspaces.
 pub(crate) const WORKSPACES: [&str; 4] = [".", "adapters", "fuzz", "tests/clients/rust"];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     tools::require(workspace, "protoc")?;
-    for directory in WORKSPACES {
-        clippy(workspace, directory).context(directory)?;
+    // Only a few lines of the command differ without its feature. `quick` and the gate `features` compile those.
+    clippy(workspace, ".", &[adapters::COMMAND_WITH_ETCD])?;
+    for directory in WORKSPACES.into_iter().filter(|directory| *directory != ".") {
+        clippy(workspace, directory, &[]).context(directory)?;
     }
     Ok(format!("{} workspaces", WORKSPACES.len()))
 }
 
 /// Lints the workspace that needs only Rust.
 pub(crate) fn main_workspace(workspace: &Workspace) -> Result<String> {
-    clippy(workspace, ".")?;
+    clippy(workspace, ".", &[])?;
     Ok(String::new())
 }
 
-fn clippy(workspace: &Workspace, directory: &str) -> Result<()> {
+fn clippy(workspace: &Workspace, directory: &str, options: &[&str]) -> Result<()> {
     let features = Metadata::load_in(workspace, directory)?.all_features();
     let mut cargo = workspace.cargo([
         "clippy",
@@ -32,6 +34,7 @@ fn clippy(workspace: &Workspace, directory: &str) -> Result<()> {
         "--all-targets",
         &features,
     ]);
+    cargo.args(options);
     // The workspaces share most dependencies.
     cargo
         .arg("--target-dir")

@@ -21,9 +21,16 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     link(&workspace.path("crates"), &directory.join("crates"))?;
     // Cargo reads the manifests of dev-dependencies too. Their features must not hide one that a library lacks.
     link(&workspace.path("tests"), &directory.join("tests"))?;
+    // Cargo also reads the manifest of the adapter that the command can use.
+    let adapters = directory.join(adapters::DIRECTORY);
+    link_adapters(workspace, &adapters)?;
     check(workspace, &directory, &["--exclude", HARNESS])?;
     let versions = checked_versions(&fs::read_to_string(directory.join("Cargo.lock"))?)?;
-    check_adapters(workspace, &directory.join(adapters::DIRECTORY))?;
+    check(
+        workspace,
+        &adapters,
+        &["--all-features", adapters::OLDEST_KUBERNETES],
+    )?;
     Ok(versions)
 }
 
@@ -42,7 +49,7 @@ fn checked_versions(lock_file: &str) -> Result<String> {
 }
 
 /// The adapters find the other libraries beside `directory`.
-fn check_adapters(workspace: &Workspace, directory: &Path) -> Result<()> {
+fn link_adapters(workspace: &Workspace, directory: &Path) -> Result<()> {
     let (source, metadata) = (
         workspace.path(adapters::DIRECTORY),
         adapters::metadata(workspace)?,
@@ -54,11 +61,7 @@ fn check_adapters(workspace: &Workspace, directory: &Path) -> Result<()> {
             &directory.join(&package.directory),
         )?;
     }
-    check(
-        workspace,
-        directory,
-        &["--all-features", adapters::OLDEST_KUBERNETES],
-    )
+    Ok(())
 }
 
 fn check(workspace: &Workspace, directory: &Path, features: &[&str]) -> Result<()> {

@@ -12,32 +12,62 @@ use crate::adapters;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::{Workspace, succeed};
 
+/// The directories of the two workspaces with unpacked packages.
+struct Unpacked {
+    main: PathBuf,
+    adapters: PathBuf,
+    packages: usize,
+}
+
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let (main, adapters) = (Metadata::load(workspace)?, adapters::metadata(workspace)?);
     let target = &main.target_directory;
-    let mut patches = Vec::new();
-    let unpacked = unpack(workspace, ".", published(&main), target, &mut patches)?;
-    check(workspace, &unpacked, target, &[&main.all_features()])?;
-
-    let packages = adapters.libraries().collect();
-    let unpacked = unpack(
-        workspace,
-        adapters::DIRECTORY,
-        packages,
-        target,
-        &mut patches,
-    )?;
+    let unpacked = unpack_all(workspace, &main, &adapters)?;
+    let features = [&main.all_features(), adapters::COMMAND_WITH_ETCD];
+    check(workspace, &unpacked.main, target, &features)?;
     let features = [&adapters.all_features(), adapters::OLDEST_KUBERNETES];
-    check(workspace, &unpacked, target, &features)?;
-    Ok(format!("{} packages", patches.len()))
+    check(workspace, &unpacked.adapters, target, &features)?;
+    Ok(format!("{} packages", unpacked.packages))
 }
 
-/// The directory with the unpacked packages of the main workspace.
+/// The directory with the unpacked packages of the main workspace. Those of the adapters are in `../../adapters/packages`.
 pub(crate) fn unpacked(workspace: &Workspace) -> Result<PathBuf> {
     let main = Metadata::load(workspace)?;
+    let unpacked = unpack_all(workspace, &main, &adapters::metadata(workspace)?)?;
+    Ok(unpacked.main.join("packages"))
+}
+
+fn unpack_all(workspace: &Workspace, main: &Metadata, adapters: &Metadata) -> Result<Unpacked> {
     let target = &main.target_directory;
-    let unpacked = unpack(workspace, ".", published(&main), target, &mut Vec::new())?;
-    Ok(unpacked.join("packages"))
+    let root = target.join("package/unpacked");
+    if root.exists() {
+        fs::remove_dir_all(root.canonicalize()?)?;
+    }
+    let main_directory = root.join("main");
+    let adapters_directory = root.join(adapters::DIRECTORY);
+    let mut patches = unpack(workspace, ".", published(main), target, &main_directory)?;
+    let libraries = adapters.libraries().collect();
+    patches.extend(unpack(
+        workspace,
+        adapters::DIRECTORY,
+        libraries,
+        target,
+        &adapters_directory,
+    )?);
+    // Each workspace needs packages of the other: the adapters use the libraries, and the command uses an adapter.
+    let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"packages/*\"]\n\
+                    [profile.dev]\ndebug = false\n[patch.crates-io]\n";
+    for directory in [&main_directory, &adapters_directory] {
+        fs::write(
+            directory.join("Cargo.toml"),
+            manifest.to_owned() + &patches.concat(),
+        )?;
+    }
+    Ok(Unpacked {
+        main: main_directory,
+        adapters: adapters_directory,
+        packages: patches.len(),
+    })
 }
 
 fn published(main: &Metadata) -> Vec<&Package> {
@@ -47,15 +77,15 @@ fn published(main: &Metadata) -> Vec<&Package> {
         .collect()
 }
 
-/// Packs packages of the workspace in `directory`, and unpacks them as a new workspace. Returns its directory. `patches`
-/// has a line for each package so far, so that they find each other without a registry.
+/// Packs packages of the workspace in `directory`, and unpacks them in `unpacked`. Returns a line of a manifest for each, with which
+/// they find each other without a registry.
 fn unpack(
     workspace: &Workspace,
     directory: &str,
     packages: Vec<&Package>,
     target: &Path,
-    patches: &mut Vec<String>,
-) -> Result<PathBuf> {
+    unpacked: &Path,
+) -> Result<Vec<String>> {
     let source = workspace.path(directory);
     let mut cargo = workspace.cargo([
         "package",
@@ -73,10 +103,7 @@ fn unpack(
         ),
     )?;
 
-    let unpacked = target.join("package/unpacked").join(directory);
-    if unpacked.exists() {
-        fs::remove_dir_all(unpacked.canonicalize()?)?;
-    }
+    let mut patches = Vec::new();
     fs::create_dir_all(unpacked.join("packages"))?;
     for package in packages {
         let name = format!("{}-{}", package.name, package.version);
@@ -91,14 +118,8 @@ fn unpack(
             path.display()
         ));
     }
-    let manifest = "[workspace]\nresolver = \"3\"\nmembers = [\"packages/*\"]\n\
-                    [profile.dev]\ndebug = false\n[patch.crates-io]\n";
-    fs::write(
-        unpacked.join("Cargo.toml"),
-        manifest.to_owned() + &patches.concat(),
-    )?;
     fs::copy(source.join("Cargo.lock"), unpacked.join("Cargo.lock"))?;
-    Ok(unpacked)
+    Ok(patches)
 }
 
 fn check(workspace: &Workspace, unpacked: &Path, target: &Path, features: &[&str]) -> Result<()> {

@@ -19,6 +19,12 @@ const PAUSE: Duration = Duration::from_secs(610);
 /// More pauses without a published crate mean another limit, such as that of versions in a day.
 const MAX_PAUSES_IN_VAIN: u32 = 3;
 const ALLOW_DIRTY: &str = "--allow-dirty";
+/// The directories and their packages. The adapters use the libraries, and the command uses an adapter.
+const STAGES: [(&str, &[&str]); 3] = [
+    (".", &["--workspace", "--exclude", adapters::COMMAND]),
+    (adapters::DIRECTORY, &["--workspace"]),
+    (".", &["--package", adapters::COMMAND]),
+];
 
 /// `arguments` go to `cargo publish`.
 pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
@@ -33,10 +39,15 @@ pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
         "commit or restore these files, or pass {ALLOW_DIRTY}:\n{changes}"
     );
     let _edited = EditedFiles::for_registry(workspace, repository.trim_end_matches('/'))?;
-    for directory in [".", adapters::DIRECTORY] {
+    for (directory, selection) in STAGES {
         let attempt = |published: &[String]| {
+            // `--exclude` needs `--workspace`, and the last stage has only the command.
+            if published.iter().any(|name| name == adapters::COMMAND) {
+                return Ok(Attempt::Complete);
+            }
             // The gate `package` builds the packages, once and not in each attempt.
-            let mut cargo = workspace.cargo(["publish", "--workspace", "--no-verify"]);
+            let mut cargo = workspace.cargo(["publish", "--no-verify"]);
+            cargo.args(selection);
             cargo.args(["--color", "never"]).args(arguments);
             if !may_be_dirty {
                 cargo.arg(ALLOW_DIRTY);

@@ -28,9 +28,13 @@
 mod decisions;
 mod etcd;
 mod key_watch;
+#[cfg(feature = "replicas")]
+mod leased_key;
 mod member;
 #[cfg(feature = "replicas")]
 mod membership;
+#[cfg(feature = "replicas")]
+mod shared_page;
 mod source;
 
 #[cfg(feature = "decisions")]
@@ -38,4 +42,7 @@ pub use decisions::EtcdDecisions;
 pub use etcd::Etcd;
 #[cfg(feature = "replicas")]
 pub use membership::Membership;
+#[cfg(feature = "replicas")]
+#[doc(hidden)]
+pub use shared_page::SharedPage;
 pub use source::{Entries, EtcdSource};

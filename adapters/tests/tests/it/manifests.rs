@@ -1,4 +1,4 @@
-//! The manifests in `deploy/kubernetes`.
+//! The manifests in `deploy/kubernetes` and `deploy/kubernetes-etcd`.
 
 use std::fs;
 use std::path::Path;
@@ -26,7 +26,11 @@ async fn the_manifests_have_no_unknown_fields_and_only_restricted_pods() -> Test
     let server = ApiServer::start().await?;
     assert_eq!(create(&server.admin, NAMESPACE).await?, None);
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/kubernetes");
-    for file in ["portolan.yaml", "envoy.yaml"] {
+    for file in [
+        "portolan.yaml",
+        "envoy.yaml",
+        "../kubernetes-etcd/portolan.yaml",
+    ] {
         let text = fs::read_to_string(directory.join(file))?;
         let as_root = text.replace("runAsNonRoot: true", "runAsNonRoot: false");
         assert_ne!(as_root, text, "{file} has no pod");
@@ -66,6 +70,9 @@ async fn post(client: &Client, document: &str) -> TestResult<Option<String>> {
     let root = if version == "v1" { "api" } else { "apis" };
     let path = match &*kind {
         "namespace" => "/api/v1/namespaces?".to_owned(),
+        "networkpolicy" => {
+            format!("/{root}/{version}/namespaces/restricted/networkpolicies?dryRun=All&")
+        }
         _ => format!("/{root}/{version}/namespaces/restricted/{kind}s?dryRun=All&"),
     };
     let mut request = Request::new("/").create(&PostParams::default(), document.into())?;

@@ -1,7 +1,7 @@
 //! A client for the HTTP API of a running control plane.
 
 mod clock;
-mod tls;
+pub(crate) mod tls;
 pub(crate) mod uncoded;
 
 use std::error::Error;

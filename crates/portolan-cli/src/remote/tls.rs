@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 #[derive(Debug, clap::Args)]
@@ -26,29 +27,47 @@ impl TlsArgs {
         if !is_https && (self.ca.is_some() || self.cert.is_some()) {
             return Err("--ca and --cert need a --url that starts with https://".to_owned());
         }
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.ca {
-            Some(file) => certificates("--ca", file)?,
-            None if is_https => rustls_native_certs::load_native_certs().certs,
-            None => Vec::new(),
-        });
+        let mut trusted = RootCertStore::empty();
+        if is_https {
+            trusted = roots("--ca", self.ca.as_deref())?;
+        }
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()));
         let config = config
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
-        let config = config.with_root_certificates(roots);
+        let config = config.with_root_certificates(trusted);
         let mut config = match self.cert.as_ref().zip(self.key.as_ref()) {
-            Some((cert, file)) => {
-                let key = PrivateKeyDer::from_pem_file(file);
-                let key = key.map_err(|error| format!("--key {}: {error}", file.display()))?;
-                let config = config.with_client_auth_cert(certificates("--cert", cert)?, key);
-                config.map_err(|error| format!("--cert and --key: {error}"))?
+            Some((cert, key)) => {
+                let key = certified_key(["--cert", "--key"], cert, key)?;
+                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))
             }
             None => config.with_no_client_auth(),
         };
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Ok(config)
     }
+}
+
+/// The authorities in the file of a flag, or else those of the system.
+pub(crate) fn roots(flag: &str, file: Option<&Path>) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match file {
+        Some(file) => certificates(flag, file)?,
+        None => rustls_native_certs::load_native_certs().certs,
+    });
+    Ok(roots)
+}
+
+/// Reads a certificate chain and its private key, and checks that they belong together.
+pub(crate) fn certified_key(
+    [cert_flag, key_flag]: [&str; 2],
+    cert: &Path,
+    key: &Path,
+) -> Result<CertifiedKey, String> {
+    let private = PrivateKeyDer::from_pem_file(key)
+        .map_err(|error| format!("{key_flag} {}: {error}", key.display()))?;
+    CertifiedKey::from_der(certificates(cert_flag, cert)?, private, &default_provider())
+        .map_err(|error| format!("{cert_flag} and {key_flag}: {error}"))
 }
 
 fn certificates(flag: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {

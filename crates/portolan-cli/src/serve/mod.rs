@@ -5,6 +5,7 @@
 
 mod binding;
 mod directory;
+mod etcd;
 mod folder_groups;
 mod log;
 mod monitoring;
@@ -31,6 +32,7 @@ use portolan::translator::SourceState;
 
 use self::binding::{Binding, GroupBy, Pattern};
 use self::directory::{DirectoryArgs, Following, Resources};
+use self::etcd::{EtcdArgs, Replicas};
 use self::monitoring::Readiness;
 use self::page::PageArgs;
 use self::protection::Translated;
@@ -90,6 +92,8 @@ pub(crate) struct Args {
     page: PageArgs,
     #[command(flatten)]
     steering: SteeringArgs,
+    #[command(flatten)]
+    etcd: EtcdArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -153,10 +157,11 @@ pub(crate) fn run(args: Args) -> ExitCode {
 async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     // From here on, SIGHUP no longer ends the process.
     #[cfg(unix)]
-    let mut hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
+    let hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup())?;
     let has_commands = args.page.has_commands();
     let tls = args.tls.load()?;
     let page = args.page.load()?;
+    let replicas = args.etcd.load(page.is_some())?;
     let gate = args
         .envoy
         .map(|binary| envoy_gate(&binary, &args.directory))
@@ -189,7 +194,10 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         builder = builder.with_admission(binding);
     }
     let disk = args.steering.open_store()?;
-    if let Some(steering) = args.steering.builder(has_commands, disk.clone()) {
+    let steering = args
+        .steering
+        .builder(has_commands, disk.as_ref(), replicas.as_ref());
+    if let Some(steering) = steering.await? {
         builder = builder.with_steering(steering);
     }
     if let Some(path) = args.expect {
@@ -211,22 +219,34 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     readiness.set(true);
     say(format_args!("serving xDS on {}", incoming.local_addr()?));
     if let Some(page) = page {
-        page.spawn(&plane).await?;
+        page.spawn(&plane, replicas.as_ref()).await?;
     }
     #[cfg(unix)]
-    tokio::spawn(async move {
-        while hangups.recv().await.is_some() {
-            tracing::info!("SIGHUP: reading all files again");
-            following.reload();
-        }
-    });
+    tokio::spawn(reload_on(hangups, following));
     let signal = async move {
         signal.await;
         readiness.set(false);
     };
+    let signal = until_left(signal, replicas);
     let server = server(plane.xds(), incoming, tls, args.rest);
     let server = args.steering.add_load_reports(server, plane.xds());
     Ok(Box::pin(server.until(signal)).await?)
+}
+
+#[cfg(unix)]
+async fn reload_on(mut hangups: tokio::signal::unix::Signal, following: Following) {
+    while hangups.recv().await.is_some() {
+        tracing::info!("SIGHUP: reading all files again");
+        following.reload();
+    }
+}
+
+/// Waits for the signal, and then until the other replicas know of the stop.
+async fn until_left(signal: impl Future<Output = ()>, replicas: Option<Replicas>) {
+    match replicas {
+        Some(replicas) => replicas.run(signal).await,
+        None => signal.await,
+    }
 }
 
 /// Waits for the first result of the directory. Fails if there is nothing to serve.

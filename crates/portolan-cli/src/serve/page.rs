@@ -8,6 +8,7 @@ use portolan::admin::{Commands, Token};
 use tokio::net::TcpListener;
 
 use super::directory::Resources;
+use super::etcd::Replicas;
 use crate::print::say;
 
 #[derive(Debug, clap::Args)]
@@ -70,7 +71,11 @@ impl PageArgs {
 }
 
 impl Page {
-    pub(super) async fn spawn(self, plane: &ControlPlane<Resources, String>) -> Result<(), String> {
+    pub(super) async fn spawn(
+        self,
+        plane: &ControlPlane<Resources, String>,
+        replicas: Option<&Replicas>,
+    ) -> Result<(), String> {
         let (listener, address) = bind("--admin", self.address).await?;
         let mut admin = match self.commands {
             Some(commands) => plane.admin_with_commands(commands),
@@ -78,6 +83,9 @@ impl Page {
         };
         if let Some(token) = self.token {
             admin = admin.with_token(token);
+        }
+        if let Some(replicas) = replicas {
+            admin = replicas.share_page(admin);
         }
         say(format_args!("the fleet is at http://{address}"));
         tokio::spawn(admin.serve(listener));

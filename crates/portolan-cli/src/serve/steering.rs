@@ -9,6 +9,8 @@ use portolan::server::XdsServer;
 use portolan::server::transport::Serve;
 use portolan::steering::{DiskStore, RolloutPlan, Sharing, Steering, SteeringBuilder, Step};
 
+use super::etcd::Replicas;
+
 /// A call of the check takes two intervals.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -19,7 +21,7 @@ pub(super) struct SteeringArgs {
     /// missing at the start, nodes get the stored snapshots.
     #[arg(long, value_name = "FILE")]
     store: Option<PathBuf>,
-    /// Also write secrets to the store, unencrypted.
+    /// Also write secrets to the store and to --etcd, unencrypted.
     #[arg(long, requires = "store")]
     store_secrets: bool,
     /// Send each new configuration in steps, and roll it back if its canaries NACK it or crash. A step is a percentage or KEY=VALUE of
@@ -58,17 +60,22 @@ impl SteeringArgs {
     }
 
     /// `None` if nothing needs steering. Commands need it for rollbacks.
-    pub(super) fn builder(
+    pub(super) async fn builder(
         &self,
         has_commands: bool,
-        disk: Option<DiskStore>,
-    ) -> Option<SteeringBuilder> {
-        if !(has_commands || disk.is_some() || self.quarantine || !self.rollout.is_empty()) {
-            return None;
+        disk: Option<&DiskStore>,
+        replicas: Option<&Replicas>,
+    ) -> Result<Option<SteeringBuilder>, String> {
+        let has_store = disk.is_some() || replicas.is_some();
+        if !(has_commands || has_store || self.quarantine || !self.rollout.is_empty()) {
+            return Ok(None);
         }
         let mut steering = Steering::builder().with_quorum(self.quorum.into());
         if let Some(disk) = disk {
-            steering = steering.with_disk(disk);
+            steering = steering.with_disk(disk.clone());
+        }
+        if let Some(replicas) = replicas {
+            steering = replicas.share_decisions(steering, disk).await?;
         }
         if self.store_secrets {
             steering = steering.with_stored_secrets();
@@ -82,7 +89,7 @@ impl SteeringArgs {
         if self.quarantine {
             steering = steering.with_quarantine();
         }
-        Some(steering)
+        Ok(Some(steering))
     }
 
     /// Adds the load reporting service if the rollouts need it.

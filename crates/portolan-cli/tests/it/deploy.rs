@@ -42,7 +42,7 @@ fn mount<'a>(root: &Path, mounts: impl Iterator<Item = &'a str>) {
                 put("page", "the-token-of-the-page");
                 put("command", TOKEN);
             }
-            "tls" => {
+            "tls" | "etcd" => {
                 let authority = Authority::default();
                 let identity = authority.issue(&["portolan"]);
                 put("tls.crt", identity.chain());
@@ -58,6 +58,11 @@ fn mount<'a>(root: &Path, mounts: impl Iterator<Item = &'a str>) {
 fn start<'a>(root: &Path, arguments: impl Iterator<Item = &'a str>) -> (Program, String) {
     let localize = |argument: &str| match argument.split_once('=') {
         Some((flag @ ("--listen" | "--admin" | "--metrics"), _)) => format!("{flag}=127.0.0.1:0"),
+        // Nothing listens on this port, and the server must be ready nevertheless.
+        Some(("--etcd", _)) => "--etcd=https://127.0.0.1:1".to_owned(),
+        Some(("--admin-url", url)) => {
+            format!("--admin-url={}", url.replace("$(POD_IP)", "127.0.0.1"))
+        }
         Some((flag, path)) if path.starts_with('/') => format!("{flag}={}{path}", root.display()),
         None if argument.starts_with('/') => format!("{}{argument}", root.display()),
         _ => argument.to_owned(),
@@ -93,10 +98,18 @@ fn the_bootstrap_of_the_compose_file_is_the_output_of_its_first_line() {
 
 #[test]
 fn the_pod_passes_its_probes() {
-    let (root, set) = (
-        TempDir::new().unwrap(),
-        last_document("kubernetes/portolan.yaml"),
-    );
+    assert_probes_pass("kubernetes/portolan.yaml");
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn the_pod_passes_its_probes_while_etcd_is_down() {
+    assert_probes_pass("kubernetes-etcd/portolan.yaml");
+}
+
+fn assert_probes_pass(manifest: &str) {
+    let root = TempDir::new().unwrap();
+    let set = last_document(manifest);
     let container = &set["spec"]["template"]["spec"]["containers"][0];
     mount(root.path(), texts(&container["volumeMounts"], "/mountPath"));
     let (_program, url) = start(root.path(), texts(&container["args"], ""));

@@ -9,6 +9,7 @@ mod bootstrap;
 mod check;
 mod deploy;
 mod earlier_server;
+mod etcd;
 mod explain;
 mod folders;
 mod load_reports;
