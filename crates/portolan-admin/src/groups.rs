@@ -96,12 +96,9 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
     }
 
     fn secrets(&self) -> Vec<(String, ResourceSet)> {
-        let of_group = |key| {
-            let set = self.get(&key)?.set(&SECRET)?.clone();
-            (!set.is_empty()).then(|| (self.group_name(&key), set))
-        };
-        let keys = Self::groups(self).into_iter();
-        keys.filter_map(of_group).collect()
+        let sets = self.sets(&SECRET).into_iter();
+        sets.map(|(key, set)| (self.group_name(&key), set))
+            .collect()
     }
 
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>> {
@@ -114,13 +111,8 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
 
     fn configured_since(&self, time: Option<SystemTime>) -> Vec<(String, Vec<PastPublication>)> {
         let mut changed = Vec::new();
-        for key in Self::groups(self) {
-            let configurations = Self::configurations(self, &key);
-            if let [.., _, newest] = &configurations[..]
-                && newest.published() > time
-            {
-                changed.push((self.group_name(&key), configurations));
-            }
+        for (key, configurations) in Self::configured_since(self, time) {
+            changed.push((self.group_name(&key), configurations));
         }
         changed
     }

@@ -4,7 +4,8 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
 use portolan_steering::{
-    Event, FleetStatus, GroupStatus, Hold, QuarantineStatus, Revision, SharedRollout, Steering,
+    Event, FleetStatus, GroupStatus, Hold, HoldCause, QuarantineStatus, Revision, SharedRollout,
+    Steering,
 };
 use serde_json::{Value, json};
 
@@ -28,48 +29,54 @@ pub(crate) fn routes(steering: Option<Steering>) -> Router {
 }
 
 async fn list(State(steering): State<Option<Steering>>) -> Json<SteeringJson> {
-    let read = move || {
-        let statuses = steering.iter().flat_map(Steering::statuses);
-        let mut groups: Vec<_> = statuses.filter(|status| !status.holds.is_empty()).collect();
-        // A warning about thousands of groups must not hide a rollback, and their shared rollout must not hide another one.
-        groups.sort_by_key(|status| {
-            let rollout = status.rollout.as_ref().and_then(|rollout| rollout.shared);
-            let rollback = status
-                .rollback
-                .as_ref()
-                .and_then(|rollback| rollback.shared);
-            let is_warning = |hold: &Hold| DiagnosisKind::of_hold(hold.cause).is_warning();
-            (
-                status.holds.iter().all(is_warning),
-                rollout.or(rollback).is_some(),
-            )
-        });
-        let mut groups = groups.into_iter();
-        let listed: Vec<_> = groups
-            .by_ref()
-            .take(MAX_GROUPS)
-            .map(|status| summary(&status))
-            .collect();
-        let plan = steering.iter().flat_map(Steering::planned_steps);
-        let plan = plan.map(|step| StepJson {
-            percent: step.percent,
-            soak_seconds: step.soak.as_secs(),
-        });
-        SteeringJson {
-            enabled: steering.is_some(),
-            groups: listed,
-            omitted: groups.count(),
-            fleet: steering
-                .as_ref()
-                .map(|steering| fleet(&steering.fleet_status())),
-            plan: plan.collect(),
-        }
+    let read = move || match &steering {
+        Some(steering) => overview(steering),
+        None => SteeringJson {
+            enabled: false,
+            groups: Vec::new(),
+            omitted: 0,
+            fleet: None,
+            plan: Vec::new(),
+        },
     };
     Json(
         tokio::task::spawn_blocking(read)
             .await
             .expect("reading does not panic"),
     )
+}
+
+/// An open page repeats this request, so only the listed groups pay for a status.
+fn overview(steering: &Steering) -> SteeringJson {
+    let mut held = steering.held_groups();
+    // A warning about thousands of groups must not hide a rollback, and their shared rollout must not hide another one.
+    held.sort_by_key(|group| {
+        let is_warning = |cause: &HoldCause| DiagnosisKind::of_hold(*cause).is_warning();
+        (group.causes.iter().all(is_warning), group.is_shared)
+    });
+    let mut groups = Vec::new();
+    for group in held.iter().take(MAX_GROUPS) {
+        // The hold can have ended meanwhile.
+        if let Some(status) = steering.status(&group.name)
+            && !status.holds.is_empty()
+        {
+            groups.push(summary(&status));
+        }
+    }
+    let mut plan = Vec::new();
+    for step in steering.planned_steps() {
+        plan.push(StepJson {
+            percent: step.percent,
+            soak_seconds: step.soak.as_secs(),
+        });
+    }
+    SteeringJson {
+        enabled: true,
+        groups,
+        omitted: held.len().saturating_sub(MAX_GROUPS),
+        fleet: Some(fleet(&steering.fleet_status())),
+        plan,
+    }
 }
 
 async fn details(

@@ -164,7 +164,7 @@ impl Checker {
         if !resource.is_resource() || resource.is_valid_for(*number) {
             return;
         }
-        let violations = validator.with_warnings(resource.type_url().as_str(), &resource.body());
+        let violations = validator.of_resource(resource, *number);
         // Each group must read these references, so the resource does not count as done.
         let reader = &*self.checks.references;
         let has_struct_references = self.struct_references.add(resource, reader);

@@ -62,10 +62,15 @@ impl<T: ?Sized> Default for Interner<T> {
 }
 
 fn find<T: ?Sized>(shard: &Shard<T>, hash: u64, is_equal: impl Fn(&T) -> bool) -> Option<Arc<T>> {
-    let is_match = |(own, weak): &(u64, Weak<T>)| {
-        *own == hash && weak.upgrade().is_some_and(|value| is_equal(&value))
-    };
-    shard.find(hash, is_match)?.1.upgrade()
+    // Each upgrade writes to the value, which is a cache miss, so the result is the one that was compared.
+    let mut found = None;
+    shard.find(hash, |(own_hash, weak)| {
+        if *own_hash == hash {
+            found = weak.upgrade().filter(|value| is_equal(value));
+        }
+        found.is_some()
+    });
+    found
 }
 
 #[cfg(test)]

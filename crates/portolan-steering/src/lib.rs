@@ -64,6 +64,8 @@ mod store;
 pub use crate::archive::PastUpdate;
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
+#[doc(hidden)]
+pub use crate::commands::HeldGroup;
 pub use crate::commands::{Steering, SteeringError};
 pub use crate::configuration::{ConfigId, InvalidConfigId};
 pub use crate::decisions::change::Until;

@@ -30,6 +30,10 @@ use crate::reply::{Problem, json};
 
 /// Time between two reads of the status. All clients share a read.
 const PAUSE: Duration = Duration::from_secs(1);
+/// A read visits each node and each group. Requests that wait for a change therefore cause fewer reads of a large fleet, so that an open
+/// page takes a few percent of a core at any size.
+const WAITING_PAUSE_PER_NODE: Duration = Duration::from_micros(500);
+const MAX_WAITING_PAUSE: Duration = Duration::from_secs(10);
 /// The longest time that a request can wait for a change.
 const MAX_WAIT: Duration = Duration::from_secs(25);
 /// The number of requests that can wait at the same time.
@@ -41,6 +45,28 @@ const MAX_NODES: usize = 10_000;
 const TOP_NODES: usize = 100;
 
 type Newest = Mutex<Option<Arc<Reading>>>;
+
+/// The kind of a request.
+#[derive(Clone, Copy, Debug)]
+enum Reader {
+    Single,
+    /// It waits for a change, and its client then repeats it.
+    Waiting,
+}
+
+impl Reader {
+    /// The age up to which a reading of so many nodes serves the request.
+    fn pause(self, nodes: usize) -> Duration {
+        match self {
+            Self::Single => PAUSE,
+            Self::Waiting => {
+                let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+                let pause = WAITING_PAUSE_PER_NODE.saturating_mul(nodes);
+                pause.clamp(PAUSE, MAX_WAITING_PAUSE)
+            }
+        }
+    }
+}
 
 /// Reads the status for all requests.
 #[derive(Debug)]
@@ -85,16 +111,28 @@ impl Fleet {
     }
 
     pub(crate) async fn reading(self: &Arc<Self>, scope: Scope) -> Arc<Reading> {
+        self.reading_for(Reader::Single, scope).await
+    }
+
+    async fn reading_for(self: &Arc<Self>, reader: Reader, scope: Scope) -> Arc<Reading> {
         match scope {
-            Scope::Fleet => self.read(&self.of_fleet, scope, MAX_NODES).await,
+            Scope::Fleet => self.read(&self.of_fleet, reader, scope, MAX_NODES).await,
             // Another replica needs all ids to count each node once.
-            Scope::Replica => self.read(&self.of_replica, scope, usize::MAX).await,
+            Scope::Replica => self.read(&self.of_replica, reader, scope, usize::MAX).await,
         }
     }
 
-    async fn read(self: &Arc<Self>, newest: &Newest, scope: Scope, max: usize) -> Arc<Reading> {
+    async fn read(
+        self: &Arc<Self>,
+        newest: &Newest,
+        reader: Reader,
+        scope: Scope,
+        max: usize,
+    ) -> Arc<Reading> {
         let mut newest = newest.lock().await;
-        if let Some(reading) = newest.as_ref().filter(|read| read.at.elapsed() < PAUSE) {
+        if let Some(reading) = &*newest
+            && reading.at.elapsed() < reader.pause(reading.nodes)
+        {
             return Arc::clone(reading);
         }
         let answers = self.others(scope).into_iter().map(|replica| async {
@@ -129,8 +167,12 @@ impl Fleet {
     ) -> Arc<Reading> {
         let deadline = Instant::now() + wait;
         loop {
-            let reading = self.reading(scope).await;
-            let next = reading.at + PAUSE;
+            let reading = self.reading_for(Reader::Waiting, scope).await;
+            // Another request can cause a read at any time, and this one then has its result within a pause.
+            let next = Instant::min(
+                reading.at + Reader::Waiting.pause(reading.nodes),
+                Instant::now() + PAUSE,
+            );
             if reading.tag != tag || next > deadline {
                 return reading;
             }
@@ -150,7 +192,11 @@ pub(crate) async fn get(
     let wait = Query::of(&uri).seconds("wait")?.min(MAX_WAIT);
     let is_top = scope == Scope::Fleet && Query::of(&uri).get("top").is_some();
     let reading = match known {
-        _ if is_top => fleet.read(&fleet.top, scope, TOP_NODES).await,
+        _ if is_top => {
+            fleet
+                .read(&fleet.top, Reader::Single, scope, TOP_NODES)
+                .await
+        }
         _ if Query::of(&uri).get("fresh").is_some() => fleet.fresh(scope).await,
         Some(known) if !wait.is_zero() => {
             let place = fleet.waiting.try_acquire();
@@ -182,4 +228,18 @@ pub(crate) async fn forward(
         return replica.forward(request).await.into_response();
     }
     next.run(request).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_waiting_requests_get_older_readings_of_a_large_fleet() {
+        let seconds = |reader: Reader| {
+            [0, 2_000, 16_000, usize::MAX].map(|nodes| reader.pause(nodes).as_secs())
+        };
+        assert_eq!(seconds(Reader::Single), [1; 4]);
+        assert_eq!(seconds(Reader::Waiting), [1, 1, 8, 10]);
+    }
 }

@@ -23,6 +23,8 @@ pub(super) type Answer = (Replica, Result<Bytes, String>);
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(super) at: Instant,
+    /// The number of nodes, including those that are not listed.
+    pub(super) nodes: usize,
     pub(super) tag: HeaderValue,
     pub(super) body: Bytes,
     /// The nodes of other replicas, by id.
@@ -80,6 +82,7 @@ impl Reading {
         let body = encode(&listed, &nodes, &assignments);
         Self {
             at,
+            nodes: listed.summary.nodes,
             tag: tag(&body),
             body: body.into(),
             elsewhere,

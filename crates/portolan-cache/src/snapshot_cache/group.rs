@@ -1,6 +1,7 @@
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
+use std::time::SystemTime;
 
 use portolan_core::internal::lock;
 use portolan_core::{
@@ -105,6 +106,28 @@ impl<K: GroupKey> Group<K> {
     /// The last publications that changed the configuration, oldest first.
     pub(super) fn configurations(&self) -> Vec<PastPublication> {
         self.state().publications.configurations()
+    }
+
+    /// The [`configurations`](Self::configurations), if the configuration has changed after this time.
+    pub(super) fn configured_since(
+        &self,
+        time: Option<SystemTime>,
+    ) -> Option<Vec<PastPublication>> {
+        let publications = &self.state().publications;
+        if !publications.is_configured_since(time) {
+            return None;
+        }
+        Some(publications.configurations())
+    }
+
+    /// The set of a type in the current snapshot, unless it is empty.
+    pub(super) fn set(&self, type_url: &TypeUrl) -> Option<ResourceSet> {
+        let state = self.state();
+        let set = state.head.publication()?.snapshot().set(type_url)?;
+        if set.is_empty() {
+            return None;
+        }
+        Some(set.clone())
     }
 
     /// The generation of the newest publication.

@@ -99,11 +99,21 @@ impl Publications {
         self.last.iter().cloned().collect()
     }
 
+    /// Whether one of the [`configurations`](Self::configurations) has replaced another one after this time.
+    pub(super) fn is_configured_since(&self, time: Option<SystemTime>) -> bool {
+        let list = self.of_configurations();
+        list.len() > 1 && list.back().is_some_and(|newest| newest.published > time)
+    }
+
     pub(super) fn configurations(&self) -> Vec<PastPublication> {
+        self.of_configurations().iter().cloned().collect()
+    }
+
+    fn of_configurations(&self) -> &VecDeque<PastPublication> {
         if self.configurations.is_empty() {
-            self.to_vec()
+            &self.last
         } else {
-            self.configurations.iter().cloned().collect()
+            &self.configurations
         }
     }
 }

@@ -1,7 +1,11 @@
 use std::fmt;
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use portolan_core::{Generation, GroupKey, Published, Snapshot, SnapshotBuilder, SnapshotWriter};
+use portolan_core::{
+    Generation, GroupKey, Published, ResourceSet, Snapshot, SnapshotBuilder, SnapshotWriter,
+    TypeUrl,
+};
 
 use super::PastPublication;
 use super::store::Store;
@@ -152,6 +156,33 @@ impl<K: GroupKey> SnapshotCacheWriter<K> {
     pub fn configurations(&self, group: &K) -> Vec<PastPublication> {
         let group = self.store.groups().get(group);
         group.map_or_else(Vec::new, |group| group.configurations())
+    }
+
+    /// The groups whose configuration has changed after this time, each with its [`configurations`](Self::configurations), in any order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn configured_since(&self, time: Option<SystemTime>) -> Vec<(K, Vec<PastPublication>)> {
+        let mut changed = Vec::new();
+        for group in self.store.groups().all() {
+            if let Some(configurations) = group.configured_since(time) {
+                changed.push((group.key().clone(), configurations));
+            }
+        }
+        changed
+    }
+
+    /// The groups that have resources of a type, each with these resources, sorted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sets(&self, type_url: &TypeUrl) -> Vec<(K, ResourceSet)> {
+        let mut sets = Vec::new();
+        for group in self.store.groups().all() {
+            if let Some(set) = group.set(type_url) {
+                sets.push((group.key().clone(), set));
+            }
+        }
+        sets.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        sets
     }
 
     /// Deletes the snapshot of the group. Its streams stay open, and clients keep their resources. The server sends nothing until

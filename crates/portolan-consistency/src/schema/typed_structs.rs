@@ -12,20 +12,22 @@ use crate::Policy;
 /// The place of the problems for [`Validator::with_place`].
 const TYPED_STRUCT: &str = "xds.type.v3.TypedStruct";
 
+/// For `valid_hosts`, see [`walk`].
 pub(super) fn validate(
     validator: &Validator,
     type_url: &str,
     bytes: &[u8],
     warns: bool,
+    valid_hosts: &[bool],
 ) -> Vec<Violation> {
     let Some(converted) = convert_typed_structs(type_url, bytes) else {
-        return walk(validator, type_url, bytes, warns);
+        return walk(validator, type_url, bytes, warns, valid_hosts);
     };
     let mut found = Vec::new();
     for problem in &converted.problems {
         found.extend(violation_of(problem, validator));
     }
-    for mut violation in walk(validator, type_url, &converted.body, warns) {
+    for mut violation in walk(validator, type_url, &converted.body, warns, &[]) {
         // The converted message lacks each field with a problem, which must not count a second time.
         if converted
             .problems

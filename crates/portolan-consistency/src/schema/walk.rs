@@ -15,6 +15,9 @@ use super::{Rule, Validator, Violation};
 /// The maximum nesting depth. Protobuf decoders have the same default.
 const MAX_DEPTH: usize = 100;
 
+/// `RouteConfiguration.virtual_hosts`.
+const VIRTUAL_HOSTS: u32 = 2;
+
 /// Walks through a message and its nested messages and collects violations.
 ///
 /// The walk reads each byte a few times per enclosing message, so the work is at most proportional to the length times
@@ -25,6 +28,8 @@ pub(super) struct Walk<'v> {
     found: Vec<Violation>,
     /// The number of warnings in `found`. `None` if the caller wants none.
     warnings: Option<usize>,
+    /// For each virtual host that the quick pass has yet to reach, whether it can skip the host.
+    valid_hosts: &'v [bool],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,17 +42,20 @@ enum Pass {
     Thorough,
 }
 
+/// If the message is a route configuration, `valid_hosts` can mark its virtual hosts in which an earlier walk has found nothing.
 pub(super) fn walk(
     validator: &Validator,
     type_url: &str,
     bytes: &[u8],
     warns: bool,
+    valid_hosts: &[bool],
 ) -> Vec<Violation> {
     let mut walk = Walk {
         validator,
         pass: Pass::Quick,
         found: Vec::new(),
         warnings: warns.then_some(0),
+        valid_hosts,
     };
     let plan = message_of(type_url);
     if let Some(plan) = plan {
@@ -57,6 +65,7 @@ pub(super) fn walk(
         }
     }
     walk.pass = Pass::Thorough;
+    walk.valid_hosts = &[];
     match plan {
         Some(plan) => walk.message(plan, bytes, &Location::START),
         None => walk.report_unknown_type(type_url, &Location::START),
@@ -124,6 +133,7 @@ impl Walk<'_> {
         let (mut near, mut count) = (None, 0);
         for field in protobuf::fields(bytes) {
             let (number, value) = field?;
+            let is_known_as_valid = self.is_valid_host(number, location);
             let Some(at) = plan.find(number, near.unwrap_or(0)) else {
                 continue;
             };
@@ -141,7 +151,11 @@ impl Walk<'_> {
                 (near, count) = (Some(at), 0);
             }
             order.see(plan, at, value);
-            count = self.field(plan, field, (value, count), location)?;
+            if is_known_as_valid {
+                count += 1;
+            } else {
+                count = self.field(plan, field, (value, count), location)?;
+            }
         }
         if let Some(near) = near {
             self.check_count(plan, &plan.fields[near], (count, bytes), location)?;
@@ -150,6 +164,16 @@ impl Walk<'_> {
             self.pass = Pass::Aborted;
         }
         self.check_absent(plan, order.seen(), location)
+    }
+
+    /// Call it once for each field. The rules that compare hosts belong to the route configuration, so they still read all hosts.
+    #[inline]
+    fn is_valid_host(&mut self, number: u32, location: &Location<'_>) -> bool {
+        let is_in_resource = location.before.is_none();
+        if number != VIRTUAL_HOSTS || !is_in_resource {
+            return false;
+        }
+        self.valid_hosts.split_off_first() == Some(&true)
     }
 
     /// Checks one occurrence of a field. `count` is the number of earlier elements; returns the new number.

@@ -33,6 +33,11 @@ pub fn split_at_hosts(routes: &[u8]) -> Vec<&[u8]> {
     segments
 }
 
+/// Whether a result of [`split_at_hosts`] is a virtual host. No other segment starts with one.
+pub(crate) fn is_host(segment: &[u8]) -> bool {
+    matches!(fields(segment).next(), Some(Ok((VIRTUAL_HOSTS, _))))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -46,5 +51,6 @@ mod tests {
             b"\x38\x01\x12\x09cut",
         ];
         assert_eq!(split_at_hosts(&segments.concat()), segments);
+        assert_eq!(segments.map(is_host), [false, true, true, false]);
     }
 }

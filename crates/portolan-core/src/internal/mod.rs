@@ -1,7 +1,7 @@
 //! Helpers that the crates of Portolan share. They are not part of the API, and can change in each release.
 
 mod configuration;
-mod hosts;
+pub(crate) mod hosts;
 mod locks;
 pub mod nack_text;
 mod panics;
@@ -19,3 +19,7 @@ pub use pkcs12::has_pkcs12;
 pub use reported_versions::ReportedVersions;
 
 pub use crate::references::{FoundReference, ReferenceCollector, WrittenPath};
+pub use crate::resource::Segment;
+
+/// A hasher for maps that is faster than that of the standard library. It has a random seed too.
+pub type FastHasher = foldhash::fast::RandomState;

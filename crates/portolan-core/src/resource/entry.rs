@@ -1,7 +1,10 @@
+use std::sync::Arc;
+
 use bytes::{Bytes, BytesMut};
 
-use super::Attributes;
 use super::entry_bytes::EntryBytes;
+use super::{Attributes, Segment};
+use crate::well_known::ROUTE;
 use crate::wire::{field_len, put_field, put_head};
 use crate::{Name, TypeUrl, Version};
 
@@ -47,16 +50,7 @@ impl Entries {
         body: &[u8],
     ) -> Self {
         let head = head(name, version, attributes);
-        let url = type_url.as_str().as_bytes();
-        let any_len = field_len(url.len()) + field_len(body.len());
-        let delta_len = head.len() + field_len(any_len);
-        let mut entry = BytesMut::with_capacity(field_len(delta_len));
-        put_head(field::RESOURCES, delta_len, &mut entry);
-        entry.extend_from_slice(&head);
-        let sotw_at = entry.len();
-        put_head(field::RESOURCES, any_len, &mut entry);
-        put_field(field::ANY_TYPE_URL, url, &mut entry);
-        put_head(field::ANY_VALUE, body.len(), &mut entry);
+        let (mut entry, sotw_at) = start_entry(type_url, &head, body.len(), body.len());
         let body_at = entry.len();
         entry.extend_from_slice(body);
         Self {
@@ -65,6 +59,42 @@ impl Entries {
             body_at,
         }
     }
+
+    /// The entries of a route configuration without attributes. Its body stays divided.
+    pub(super) fn of_segments(
+        name: &Name,
+        version: &Version,
+        segments: Arc<[Arc<Segment>]>,
+    ) -> Self {
+        let body_len = segments.iter().map(|segment| segment.bytes().len()).sum();
+        let head = head(name, version, &Attributes::default());
+        let (entry, sotw_at) = start_entry(&ROUTE, &head, body_len, 0);
+        Self {
+            bytes: EntryBytes::of_segments(&entry, body_len, segments),
+            sotw_at,
+            body_at: entry.len(),
+        }
+    }
+}
+
+/// Encodes a delta entry up to its body, in a buffer with room for `reserved` bytes of the body. Also returns the start of the SotW entry.
+fn start_entry(
+    type_url: &TypeUrl,
+    head: &[u8],
+    body_len: usize,
+    reserved: usize,
+) -> (BytesMut, usize) {
+    let url = type_url.as_str().as_bytes();
+    let any_len = field_len(url.len()) + field_len(body_len);
+    let delta_len = head.len() + field_len(any_len);
+    let mut entry = BytesMut::with_capacity(field_len(delta_len) - body_len + reserved);
+    put_head(field::RESOURCES, delta_len, &mut entry);
+    entry.extend_from_slice(head);
+    let sotw_at = entry.len();
+    put_head(field::RESOURCES, any_len, &mut entry);
+    put_field(field::ANY_TYPE_URL, url, &mut entry);
+    put_head(field::ANY_VALUE, body_len, &mut entry);
+    (entry, sotw_at)
 }
 
 /// Encodes the fields that precede the `Any` in a delta entry.

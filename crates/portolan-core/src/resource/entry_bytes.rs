@@ -4,20 +4,17 @@
 //! up to 16 versions of each. As a whole, one version takes 20 kB. As a list of shared hosts it takes 800 bytes, and the rare
 //! reader of an old version, such as a rollback, gets a joined copy.
 
-use std::sync::{Arc, LazyLock, Mutex, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 
+use super::Segment;
 use crate::TypeUrl;
 use crate::internal::{lock, split_at_hosts};
-use crate::interner::Interner;
 use crate::well_known::ROUTE;
 
 /// A shorter route configuration stays whole, because its list would save little.
 const MIN_SHARING_LEN: usize = 2048;
-
-/// The segments of all replaced route configurations in the process.
-static SEGMENTS: LazyLock<Interner<Segment>> = LazyLock::new(Interner::default);
 
 #[derive(Debug)]
 pub(crate) enum EntryBytes {
@@ -34,19 +31,19 @@ pub(crate) struct Routes {
 
 #[derive(Debug)]
 enum Form {
-    Whole(Bytes),
+    Whole {
+        bytes: Bytes,
+        /// Set once a check or a store has divided the body.
+        segments: Option<Arc<[Arc<Segment>]>>,
+    },
     Segments {
         /// The bytes before the body.
         head: Box<[u8]>,
-        segments: Box<[Arc<Segment>]>,
+        segments: Arc<[Arc<Segment>]>,
         /// The joined copy, for as long as a reader or a response has it.
         joined: Weak<Vec<u8>>,
     },
 }
-
-/// A virtual host, or the other fields between two hosts. The box lets the bytes go before the interner's weak pointer does.
-#[derive(Debug)]
-struct Segment(Box<[u8]>);
 
 /// Lets `Bytes` own a joined copy.
 struct Joined(Arc<Vec<u8>>);
@@ -58,8 +55,38 @@ impl EntryBytes {
         }
         Self::Routes(Box::new(Routes {
             len: bytes.len(),
-            form: Mutex::new(Form::Whole(bytes)),
+            form: Mutex::new(Form::Whole {
+                bytes,
+                segments: None,
+            }),
         }))
+    }
+
+    /// The entry of a route configuration that has never been whole. `head` has the bytes before the body.
+    pub(crate) fn of_segments(head: &[u8], body_len: usize, segments: Arc<[Arc<Segment>]>) -> Self {
+        Self::Routes(Box::new(Routes {
+            len: head.len() + body_len,
+            form: Mutex::new(Form::Segments {
+                head: head.into(),
+                segments,
+                joined: Weak::new(),
+            }),
+        }))
+    }
+
+    /// The segments of the body, if it is a large route configuration.
+    pub(crate) fn segments(&self, body_at: usize) -> Option<Arc<[Arc<Segment>]>> {
+        let Self::Routes(routes) = self else {
+            return None;
+        };
+        let mut form = lock(&routes.form);
+        let segments = match &mut *form {
+            Form::Whole { bytes, segments } => {
+                segments.get_or_insert_with(|| divide(&bytes[body_at..]))
+            }
+            Form::Segments { segments, .. } => segments,
+        };
+        Some(Arc::clone(segments))
     }
 
     #[inline]
@@ -90,13 +117,13 @@ impl EntryBytes {
             return;
         };
         let mut form = lock(&routes.form);
-        let Form::Whole(bytes) = &*form else {
+        let Form::Whole { bytes, segments } = &mut *form else {
             return;
         };
         let (head, body) = bytes.split_at(body_at);
         *form = Form::Segments {
             head: head.into(),
-            segments: split_at_hosts(body).into_iter().map(share).collect(),
+            segments: segments.take().unwrap_or_else(|| divide(body)),
             joined: Weak::new(),
         };
     }
@@ -111,7 +138,7 @@ impl Default for EntryBytes {
 impl Routes {
     fn bytes(&self) -> Bytes {
         match &mut *lock(&self.form) {
-            Form::Whole(bytes) => bytes.clone(),
+            Form::Whole { bytes, .. } => bytes.clone(),
             Form::Segments {
                 head,
                 segments,
@@ -122,8 +149,8 @@ impl Routes {
                 }
                 let mut bytes = Vec::with_capacity(self.len);
                 bytes.extend_from_slice(head);
-                for segment in segments {
-                    bytes.extend_from_slice(&segment.0);
+                for segment in segments.iter() {
+                    bytes.extend_from_slice(segment.bytes());
                 }
                 let bytes = Arc::new(bytes);
                 *joined = Arc::downgrade(&bytes);
@@ -139,13 +166,9 @@ impl AsRef<[u8]> for Joined {
     }
 }
 
-fn share(bytes: &[u8]) -> Arc<Segment> {
-    let hash = SEGMENTS.hash(bytes);
-    let is_equal = |known: &Segment| *known.0 == *bytes;
-    match SEGMENTS.get(hash, is_equal) {
-        Some(known) => known,
-        None => SEGMENTS.share(hash, &Arc::new(Segment(bytes.into())), is_equal),
-    }
+fn divide(body: &[u8]) -> Arc<[Arc<Segment>]> {
+    let segments = split_at_hosts(body).into_iter();
+    segments.map(Segment::shared).collect()
 }
 
 #[cfg(test)]
@@ -171,7 +194,7 @@ mod tests {
             return None;
         };
         match &*lock(&routes.form) {
-            Form::Whole(_) => None,
+            Form::Whole { .. } => None,
             Form::Segments { segments, .. } => Some(segments.to_vec()),
         }
     }
@@ -196,6 +219,21 @@ mod tests {
         let old = ResourceSet::new([kept.clone(), other("1")]).unwrap();
         old.release_encodings(&ResourceSet::new([kept.clone(), other("2")]).unwrap());
         assert!(segments(&kept).is_none());
+    }
+
+    #[test]
+    fn only_a_version_that_is_the_hash_of_a_plain_body_counts_as_one() {
+        let builder = Resource::builder(ROUTE, "r", "body");
+        let hashed = builder.clone().build().unwrap();
+        let has_hash =
+            |builder: crate::ResourceBuilder| builder.build().unwrap().is_plain_with_hash();
+        assert!(hashed.is_plain_with_hash());
+        // A restored resource has its stored version as one of its own.
+        assert!(has_hash(builder.clone().version(hashed.version().clone())));
+        assert!(!has_hash(builder.clone().version("0".repeat(32))));
+        assert!(!has_hash(builder.clone().alias("other")));
+        assert!(!has_hash(builder.clone().on_demand(true)));
+        assert!(!has_hash(builder.ttl(std::time::Duration::from_secs(9))));
     }
 
     #[test]
@@ -234,6 +272,15 @@ mod tests {
             for form in [EntryForm::Sotw, EntryForm::Delta] {
                 prop_assert_eq!(shared.entry(form), whole.entry(form));
                 prop_assert_eq!(shared.entry_len(form), whole.entry_len(form));
+            }
+            if let Some(segments) = whole.segments() {
+                let joined = Resource::of_segments("r".into(), whole.version().as_str(), segments).unwrap();
+                prop_assert_eq!((joined.identity(), joined.element()), (whole.identity(), whole.element()));
+                prop_assert_eq!(joined.body(), whole.body());
+                for form in [EntryForm::Sotw, EntryForm::Delta] {
+                    prop_assert_eq!(joined.entry(form), whole.entry(form));
+                    prop_assert_eq!(joined.entry_len(form), whole.entry_len(form));
+                }
             }
             prop_assert!(builder.build_onto(Some(&shared)).unwrap().is_same_value(&shared));
         }

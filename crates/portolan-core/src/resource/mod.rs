@@ -3,6 +3,7 @@
 mod builder;
 mod entry;
 mod entry_bytes;
+mod segment;
 #[cfg(test)]
 mod tests;
 
@@ -18,8 +19,9 @@ pub(crate) use self::entry::Entries;
 pub(crate) use self::entry::put_name;
 pub use self::entry::{EntryForm, empty_entry};
 pub(crate) use self::entry_bytes::EntryBytes;
+pub use self::segment::Segment;
 use crate::digest::Digest;
-use crate::well_known::VIRTUAL_HOST;
+use crate::well_known::{ROUTE, VIRTUAL_HOST};
 use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Version};
 
 /// One named, versioned and encoded resource. Immutable and cheap to clone.
@@ -357,6 +359,37 @@ impl Resource {
         entries.bytes.share_hosts(entries.body_at);
     }
 
+    /// The virtual hosts and the other fields of a large route configuration, or `None` for any other resource.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn segments(&self) -> Option<Arc<[Arc<Segment>]>> {
+        let entries = &self.0.entries;
+        entries.bytes.segments(entries.body_at)
+    }
+
+    /// Whether the version is the hash of the body, and the resource has no aliases, no TTL, and is part of a wildcard.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_plain_with_hash(&self) -> bool {
+        let Some(content) = hash_in(self.version().as_str()) else {
+            return false;
+        };
+        let is_plain = self.aliases().is_empty() && self.ttl().is_none() && !self.on_demand();
+        is_plain && builder::identity(self.version(), content, false) == self.0.identity
+    }
+
+    /// Builds a route configuration again, from its [`segments`](Self::segments) and its version, without joining or hashing its body.
+    /// The caller vouches that it [was plain and had a hash](Self::is_plain_with_hash). Returns `None` if the version is no hash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_segments(name: Name, version: &str, segments: Arc<[Arc<Segment>]>) -> Option<Self> {
+        let content = hash_in(version)?;
+        let version = Version::of_hash(content);
+        let entries = Entries::of_segments(&name, &version, segments);
+        let builder = Self::builder(ROUTE, name, Bytes::new());
+        Some(builder.finish(version, content, entries, Standing::Resource))
+    }
+
     /// Length of [`entry`](Self::entry) in bytes.
     #[doc(hidden)]
     #[must_use]
@@ -423,6 +456,15 @@ impl Resource {
     pub(crate) fn element(&self) -> u128 {
         self.0.element
     }
+}
+
+/// The number in a version that has the form of [`Version::of_hash`].
+fn hash_in(version: &str) -> Option<u128> {
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    if version.len() != 32 || !version.bytes().all(is_digit) {
+        return None;
+    }
+    u128::from_str_radix(version, 16).ok()
 }
 
 /// Fingerprint of one version of a resource. A stream stores it for each delivered resource.

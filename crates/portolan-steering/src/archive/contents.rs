@@ -11,10 +11,11 @@
 
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::split_at_hosts;
+use portolan_core::internal::{FastHasher, Segment, split_at_hosts};
 use portolan_core::well_known::ROUTE;
 use portolan_core::{Identity, Name, Resource, TypeUrl};
 use prost::Message;
@@ -26,6 +27,8 @@ use super::stored_resource::{RestoredResources, StoredResource};
 const MAX_KNOWN: usize = 1 << 19;
 
 pub(super) type Fault = Box<dyn Error + Send + Sync>;
+
+pub(crate) type ContentIds = HashSet<ContentId, FastHasher>;
 
 /// The first half of the SHA-256 hash of a content. A tenant must not be able to craft a collision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -64,9 +67,9 @@ pub(crate) struct Content {
 #[derive(Debug, Default)]
 pub(crate) struct KnownContents {
     /// If a route configuration is here, the store has its segments too.
-    stored: HashSet<ContentId>,
+    stored: ContentIds,
     /// Finds the id of a resource without encoding it.
-    resources: HashMap<Identity, KnownResource>,
+    resources: HashMap<Identity, KnownResource, FastHasher>,
     new: Vec<(ContentId, Content)>,
 }
 
@@ -108,7 +111,14 @@ impl KnownContents {
         }
         let mut stored = StoredResource::of(resource);
         let mut segments = Vec::new();
-        if *resource.type_url() == ROUTE {
+        if let Some(shared) = resource.segments() {
+            stored.body = Bytes::new();
+            stored.is_plain_with_hash = resource.is_plain_with_hash();
+            segments.reserve_exact(shared.len() * size_of::<ContentId>());
+            for segment in shared.iter() {
+                segments.extend(self.add_segment(segment).0);
+            }
+        } else if *resource.type_url() == ROUTE {
             let body = std::mem::take(&mut stored.body);
             for segment in split_at_hosts(&body) {
                 let id = self.add_content(Content {
@@ -121,6 +131,19 @@ impl KnownContents {
         let data = stored.encode_to_vec().into();
         let id = self.add_content(Content { segments, data });
         self.remember(resource, id);
+        id
+    }
+
+    /// Like [`add_content`](Self::add_content), but the process hashes each segment once.
+    fn add_segment(&mut self, segment: &Segment) -> ContentId {
+        let id = ContentId(segment.stored_id(|bytes| ContentId::of(&[], bytes).0));
+        if self.stored.insert(id) {
+            let content = Content {
+                segments: Vec::new(),
+                data: Bytes::copy_from_slice(segment.bytes()),
+            };
+            self.new.push((id, content));
+        }
         id
     }
 
@@ -142,6 +165,10 @@ impl KnownContents {
         self.resources.insert(resource.identity(), known);
     }
 
+    pub(crate) fn has(&self, id: ContentId) -> bool {
+        self.stored.contains(&id)
+    }
+
     /// The contents that the current transaction must write.
     pub(crate) fn new_contents(&self) -> &[(ContentId, Content)] {
         &self.new
@@ -160,12 +187,12 @@ impl KnownContents {
         }
         // A disk that stays full would otherwise collect a resource for each change.
         if self.resources.len() > MAX_KNOWN {
-            self.resources = HashMap::new();
+            self.resources = HashMap::default();
         }
     }
 
     /// Forgets the contents that a sweep has deleted.
-    pub(crate) fn keep_only(&mut self, used: &HashSet<ContentId>) {
+    pub(crate) fn keep_only(&mut self, used: &ContentIds) {
         self.stored.retain(|id| used.contains(id));
         self.resources.retain(|_, known| used.contains(&known.id));
         self.new.retain(|(id, _)| used.contains(id));
@@ -175,8 +202,8 @@ impl KnownContents {
 /// Turns ids into resources. Each content is loaded once, so the restored groups share their equal resources.
 pub(crate) struct ContentReader<'a> {
     load: &'a mut dyn FnMut(ContentId) -> Result<Content, Fault>,
-    segments: HashMap<ContentId, Bytes>,
-    resources: HashMap<ContentId, Resource>,
+    segments: HashMap<ContentId, Arc<Segment>, FastHasher>,
+    resources: HashMap<ContentId, Resource, FastHasher>,
     known: KnownContents,
     /// The resources that a log contains itself.
     pub(super) inline: RestoredResources,
@@ -187,8 +214,8 @@ impl<'a> ContentReader<'a> {
     pub(crate) fn new(load: &'a mut dyn FnMut(ContentId) -> Result<Content, Fault>) -> Self {
         Self {
             load,
-            segments: HashMap::new(),
-            resources: HashMap::new(),
+            segments: HashMap::default(),
+            resources: HashMap::default(),
             known: KnownContents::default(),
             inline: RestoredResources::default(),
         }
@@ -211,7 +238,11 @@ impl<'a> ContentReader<'a> {
         {
             return Ok(known.clone());
         }
-        let resource = self.stored_resource(id)?.restore(url, &mut self.inline)?;
+        let divided = self.divided(id)?;
+        let resource = match divided.routes(url) {
+            Some(routes) => routes,
+            None => divided.joined().restore(url, &mut self.inline)?,
+        };
         self.known.remember(&resource, id);
         self.resources.insert(id, resource.clone());
         Ok(resource)
@@ -222,29 +253,28 @@ impl<'a> ContentReader<'a> {
     }
 
     pub(super) fn stored_resource(&mut self, id: ContentId) -> Result<StoredResource, Fault> {
-        let content = self.checked(id)?;
-        let mut stored = StoredResource::decode(content.data)?;
-        if !content.segments.is_empty() {
-            let mut body = Vec::new();
-            for segment in ContentId::list(&content.segments) {
-                self.append_segment(segment, &mut body)?;
-            }
-            stored.body = body.into();
-        }
-        self.known.stored.insert(id);
-        Ok(stored)
+        Ok(self.divided(id)?.joined())
     }
 
-    fn append_segment(&mut self, id: ContentId, body: &mut Vec<u8>) -> Result<(), Fault> {
-        if let Some(segment) = self.segments.get(&id) {
-            body.extend_from_slice(segment);
-            return Ok(());
+    fn divided(&mut self, id: ContentId) -> Result<Divided, Fault> {
+        let content = self.checked(id)?;
+        let stored = StoredResource::decode(content.data)?;
+        let mut segments = Vec::with_capacity(content.segments.len() / size_of::<ContentId>());
+        for segment in ContentId::list(&content.segments) {
+            segments.push(self.segment(segment)?);
         }
-        let segment = self.checked(id)?.data;
-        body.extend_from_slice(&segment);
-        self.segments.insert(id, segment);
         self.known.stored.insert(id);
-        Ok(())
+        Ok(Divided { stored, segments })
+    }
+
+    fn segment(&mut self, id: ContentId) -> Result<Arc<Segment>, Fault> {
+        if let Some(known) = self.segments.get(&id) {
+            return Ok(Arc::clone(known));
+        }
+        let segment = Segment::shared(&self.checked(id)?.data);
+        self.segments.insert(id, Arc::clone(&segment));
+        self.known.stored.insert(id);
+        Ok(segment)
     }
 
     fn checked(&mut self, id: ContentId) -> Result<Content, Fault> {
@@ -253,5 +283,36 @@ impl<'a> ContentReader<'a> {
             return Err("the checksum of a stored resource is wrong".into());
         }
         Ok(content)
+    }
+}
+
+/// A resource whose contents have the right checksums.
+struct Divided {
+    stored: StoredResource,
+    /// The body of a route configuration. Otherwise empty.
+    segments: Vec<Arc<Segment>>,
+}
+
+impl Divided {
+    /// A large route configuration, without joining or hashing its hosts. A restart reads 16 of them for each sidecar, and sends one.
+    ///
+    /// The id of the content covers the version and the ids of the segments, so the version is still the hash of this body.
+    fn routes(&self, url: &TypeUrl) -> Option<Resource> {
+        if !self.stored.is_plain_with_hash || *url != ROUTE {
+            return None;
+        }
+        let name = self.stored.name.as_str().into();
+        Resource::of_segments(name, &self.stored.version, self.segments[..].into())
+    }
+
+    fn joined(mut self) -> StoredResource {
+        if !self.segments.is_empty() {
+            let mut body = Vec::new();
+            for segment in &self.segments {
+                body.extend_from_slice(segment.bytes());
+            }
+            self.stored.body = body.into();
+        }
+        self.stored
     }
 }

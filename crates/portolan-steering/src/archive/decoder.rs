@@ -80,10 +80,14 @@ impl StoredArchive {
         };
         let config = |stored: StoredConfig| -> Result<Config, Fault> {
             let mut snapshot = Snapshot::builder();
-            snapshot.set_coverage(Coverage::only(stored.empty.into_iter().map(TypeUrl::from)));
+            let mut empty = Vec::from_iter(stored.empty.into_iter().map(TypeUrl::from));
             let mut omitted = BTreeMap::new();
             for (position, label) in stored.sets {
                 let (url, set, versions) = set(position)?;
+                if set.entries_len() == 0 && label.is_empty() {
+                    empty.push(url);
+                    continue;
+                }
                 if !versions.is_empty() {
                     omitted.insert(url.clone(), versions);
                 }
@@ -92,6 +96,7 @@ impl StoredArchive {
                     snapshot.set_label(url, label);
                 }
             }
+            snapshot.set_coverage(Coverage::only(empty));
             let since = UNIX_EPOCH + Duration::from_nanos(stored.since_nanos);
             let snapshot = snapshot.build();
             Ok(Config {
@@ -180,7 +185,11 @@ fn restore_sets(
         for resource in upserts {
             edit.upsert(resource);
         }
-        let next = edit.finish();
+        let mut next = edit.finish();
+        if next.entries_len() == 0 {
+            // The encoder finds the position of a set by its id.
+            next = ResourceSet::empty();
+        }
         // Without this, a restart would need the memory for whole copies of all past route configurations.
         set.release_encodings(&next);
         *set = next;

@@ -1,7 +1,9 @@
 //! Writes the [messages](super::messages) of an archive.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::LazyLock;
 
+use portolan_core::internal::FastHasher;
 use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, ResourceSet, ResourceTypes, TypeUrl, ValueId};
 use prost::Message;
@@ -17,12 +19,17 @@ use super::stored_resource::StoredResource;
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, Omitted};
 
+static WELL_KNOWN: LazyLock<Vec<TypeUrl>> = LazyLock::new(|| {
+    let types = ResourceTypes::well_known();
+    types.iter().map(|known| known.url().clone()).collect()
+});
+
 /// Continues a log.
 #[derive(Debug)]
 pub(crate) struct Encoder {
     secrets: Secrets,
     /// The positions of the sets in the log.
-    positions: HashMap<(TypeUrl, ValueId), u32>,
+    positions: HashMap<(TypeUrl, ValueId), u32, FastHasher>,
     /// The number of sets in the log. A restored log can have a set at several positions.
     set_count: u32,
     last: BTreeMap<TypeUrl, ResourceSet>,
@@ -64,7 +71,7 @@ impl Encoder {
     pub(crate) fn new(secrets: Secrets) -> Self {
         Self {
             secrets,
-            positions: HashMap::new(),
+            positions: HashMap::default(),
             set_count: 0,
             last: BTreeMap::new(),
             secrets_in_log: Vec::new(),
@@ -214,19 +221,30 @@ impl Encoder {
             let label = snapshot.label(url).map(ToString::to_string);
             sets.insert(position, label.unwrap_or_default());
         }
-        let types = ResourceTypes::well_known();
-        let urls = types
-            .iter()
-            .map(|known| known.url())
-            .chain(steered.declared());
-        let empty = urls
-            .filter(|url| is_stored(url) && snapshot.set(url).is_some_and(ResourceSet::is_empty));
+        let no_resources = ResourceSet::empty();
+        let mut empty = Vec::new();
+        for url in WELL_KNOWN.iter().chain(steered.declared()) {
+            let Some(set) = snapshot.set(url) else {
+                continue;
+            };
+            if !set.is_empty() || !is_stored(url) {
+                continue;
+            }
+            if entry.contents.is_none() {
+                empty.push(url.to_string());
+            } else if set.id() == no_resources.id() {
+                // Each write replaces the index, and the URLs of the unused types would be most of it. A position takes 4 bytes, and
+                // each release reads an empty set as a published type.
+                let position = self.set(url, set, None, entry);
+                sets.entry(position).or_default();
+            }
+        }
         StoredConfig {
             id: config.id.0,
             label: config.label.clone(),
             since_nanos: nanos_since_epoch(config.since),
             sets,
-            empty: empty.map(ToString::to_string).collect(),
+            empty,
         }
     }
 

@@ -12,12 +12,12 @@
 //! A gap in the endpoints is different. A rollback takes the endpoints of the model, so a configuration does not need its own
 //! assignment if the model has one of that name. It then stays without the assignment.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 use portolan_core::well_known::ENDPOINT;
 use prost::Message;
 
-use super::contents::{ContentId, ContentReader, Fault};
+use super::contents::{ContentId, ContentIds, ContentReader, Fault};
 use super::messages::{
     Header, SHARING_FORMAT, StoredArchive, StoredConfig, StoredSet, name_hash, with_padding,
 };
@@ -54,7 +54,7 @@ struct Position {
 pub(crate) fn without_lost_contents(
     entries: &[Vec<u8>],
     index: &[u8],
-    intact: &HashSet<ContentId>,
+    intact: &ContentIds,
     reader: &mut ContentReader<'_>,
 ) -> Result<Option<Reduced>, Fault> {
     let header = Header::decode(index)?;
@@ -116,7 +116,7 @@ impl LastSet {
         &mut self,
         set: &mut StoredSet,
         is_endpoints: bool,
-        intact: &HashSet<ContentId>,
+        intact: &ContentIds,
         reader: &mut ContentReader<'_>,
     ) -> Result<(), Fault> {
         let inline = set.upserts.iter().map(|resource| &resource.name);

@@ -103,7 +103,8 @@ pub(super) struct StoredConfig {
     /// Positions in `sets` of the archive, with their labels.
     #[prost(btree_map = "uint32, string", tag = "3")]
     pub(super) sets: BTreeMap<u32, String>,
-    /// The well-known and the declared types without a set that are empty. Other types without a set are not published.
+    /// The well-known and the declared types without a set that are empty. Other types without a set are not published. A disk
+    /// store has empty sets for them instead.
     #[prost(string, repeated, tag = "4")]
     pub(super) empty: Vec<String>,
     #[prost(string, optional, tag = "5")]

@@ -17,7 +17,7 @@ mod timeline;
 mod updates;
 
 #[cfg(feature = "disk")]
-pub(crate) use self::contents::{Content, ContentId, ContentReader, KnownContents};
+pub(crate) use self::contents::{Content, ContentId, ContentIds, ContentReader, KnownContents};
 pub(crate) use self::decoder::decode;
 #[cfg(feature = "disk")]
 pub(crate) use self::decoder::{contents_of, decode_with};

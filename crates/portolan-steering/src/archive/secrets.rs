@@ -1,6 +1,8 @@
 use std::cell::RefCell;
 use std::collections::HashSet;
+use std::sync::Arc;
 
+use portolan_core::internal::Segment;
 use portolan_core::{Identity, Resource, TypeUrl};
 use portolan_files::Printer;
 use serde::{Deserialize, Serialize};
@@ -31,9 +33,28 @@ impl Secrets {
 
 /// Whether a resource has a secret that the fleet page hides.
 pub(super) fn has_inline_secret(resource: &Resource) -> bool {
-    unless_harmless(resource, || {
-        Printer::new().has_secret(resource.type_url().as_str(), &resource.body())
-    })
+    let type_url = resource.type_url().as_str();
+    let search = |body: &[u8]| Printer::new().has_secret(type_url, body);
+    if let Some(segments) = resource.segments()
+        && !may_have_secret(&segments, search)
+    {
+        return false;
+    }
+    unless_harmless(resource, || search(&resource.body()))
+}
+
+/// Searches each virtual host once for all route configurations. With its key, a host is a route configuration of its own.
+fn may_have_secret(segments: &[Arc<Segment>], search: impl Fn(&[u8]) -> bool) -> bool {
+    // A decoder merges the other fields, so they must be searched together.
+    let mut other_fields = Vec::new();
+    for segment in segments {
+        if !segment.is_host() {
+            other_fields.extend_from_slice(segment.bytes());
+        } else if segment.has_secret(&search) {
+            return true;
+        }
+    }
+    search(&other_fields)
 }
 
 fn unless_harmless(resource: &Resource, has_secret: impl FnOnce() -> bool) -> bool {
@@ -55,7 +76,9 @@ fn unless_harmless(resource: &Resource, has_secret: impl FnOnce() -> bool) -> bo
 
 #[cfg(test)]
 mod tests {
-    use portolan_core::well_known::{CLUSTER, LISTENER};
+    use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
+    use portolan_resources::build;
+    use prost::Message as _;
 
     use super::*;
 
@@ -71,5 +94,38 @@ mod tests {
             assert!(unless_harmless(&resource(CLUSTER, b"2"), || true));
             assert!(unless_harmless(&resource(LISTENER, b"1"), || true));
         }
+    }
+
+    /// The hosts stay in use, so later rounds find those of earlier ones searched.
+    #[test]
+    fn a_search_by_hosts_agrees_with_a_search_of_the_whole_route_configuration() {
+        let key = "-----BEGIN PRIVATE KEY-----hunter2";
+        let mut random = fastrand::Rng::with_seed(0);
+        let mut resources = Vec::new();
+        let mut with_secret = 0;
+        for _ in 0..200 {
+            let first = random.usize(..20);
+            let hosts = (first..first + 30).map(|number| {
+                let name = format!("service-{number}.namespace.example.org");
+                let path = if number == 45 { key } else { "/" };
+                build::virtual_host(&name, [&name], [build::prefix_route(path, &name)])
+            });
+            let mut routes = build::route_configuration("r", hosts);
+            if random.u8(..8) == 0 {
+                routes.internal_only_headers.push(key.to_owned());
+            }
+            let mut body = routes.encode_to_vec();
+            if random.u8(..4) == 0 {
+                let at = random.usize(..body.len());
+                body[at] = random.u8(..);
+            }
+            let expected = Printer::new().has_secret(ROUTE.as_str(), &body);
+            let resource = Resource::builder(ROUTE, "r", body).build().unwrap();
+            assert!(resource.segments().is_some());
+            assert_eq!(has_inline_secret(&resource), expected);
+            with_secret += usize::from(expected);
+            resources.push(resource);
+        }
+        assert!((20..180).contains(&with_secret), "{with_secret}");
     }
 }

@@ -60,6 +60,11 @@ impl Archive {
         self.history.last()
     }
 
+    /// The configuration that is being rolled out.
+    pub(crate) fn rollout_target(&self) -> Option<ConfigId> {
+        Some(self.ledger.decisions().rollout()?.to)
+    }
+
     /// The last time at which the group had a stream, for a process that has started `now`.
     pub(crate) fn last_use(&self, now: SystemTime) -> SystemTime {
         match self.last_used {
@@ -281,13 +286,14 @@ impl Archive {
         self.timeline = served.map(|it| Period::of(it, it.since, false)).collect();
     }
 
-    /// Returns whether the snapshot has a set of a requested type that was not sent before.
+    /// Notes the sets of the requested types. Returns whether one of them needs a write, because a restart could not find it otherwise.
     pub(crate) fn add_sent(
         &mut self,
         snapshot: &Snapshot,
         is_requested: impl Fn(&TypeUrl) -> bool,
     ) -> bool {
-        let (mut is_new, types) = (false, self.types.clone());
+        let types = self.types.clone();
+        let mut needs_write = false;
         for (url, set) in snapshot
             .sets()
             .filter(|(url, set)| types.contains(url) && is_requested(url) && !set.has_pending())
@@ -300,9 +306,15 @@ impl Archive {
                 self.sent.remove(oldest);
             }
             self.sent.push((url.clone(), set.clone()));
-            is_new = true;
+            // The write that removes a configuration from the history has this entry.
+            let mut in_history = self
+                .history
+                .iter()
+                .rev()
+                .filter_map(|config| config.snapshot.set(url));
+            needs_write |= !in_history.any(|stored| stored.same_content(set));
         }
-        is_new
+        needs_write
     }
 
     /// The sets of a type that a reconnecting client may have.

@@ -13,7 +13,7 @@ pub(super) struct StoredResource {
     #[prost(string, tag = "1")]
     pub(super) name: String,
     #[prost(string, tag = "2")]
-    version: String,
+    pub(super) version: String,
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) body: Bytes,
     #[prost(string, repeated, tag = "4")]
@@ -26,6 +26,10 @@ pub(super) struct StoredResource {
     failure_code: i32,
     #[prost(string, optional, tag = "8")]
     failure: Option<String>,
+    /// Only set for a large route configuration in a disk store, see [`Resource::is_plain_with_hash`]. Earlier releases ignore it, and
+    /// hash the body again.
+    #[prost(bool, tag = "9")]
+    pub(super) is_plain_with_hash: bool,
 }
 
 /// The first restored resource with each name and version. Archives that are decoded with the same value share their equal resources,
@@ -45,6 +49,7 @@ impl StoredResource {
             on_demand: resource.on_demand(),
             failure_code: failure.map_or(0, |failure| failure.code().number().into()),
             failure: failure.map(|failure| failure.message().to_owned()),
+            is_plain_with_hash: false,
         }
     }
 

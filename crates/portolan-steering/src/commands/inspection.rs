@@ -5,6 +5,19 @@ use portolan_core::Snapshot;
 use super::Steering;
 use crate::archive::PastUpdate;
 use crate::configuration::ConfigId;
+use crate::status::hold::HoldCause;
+
+/// A group with a hold, without the cost of its status.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct HeldGroup {
+    /// The name of the group.
+    pub name: String,
+    /// The causes of its holds.
+    pub causes: Vec<HoldCause>,
+    /// Whether it waits in a shared rollout, or is rolled back by the failure of one.
+    pub is_shared: bool,
+}
 
 impl Steering {
     /// The names of the groups with a snapshot, also of those that remain without nodes.
@@ -14,6 +27,32 @@ impl Steering {
         let drivers = self.groups.all().into_iter();
         let drivers = drivers.filter(|driver| driver.group().archive.model().is_some());
         drivers.map(|driver| driver.name.clone()).collect()
+    }
+
+    /// The groups with a hold, sorted by name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held_groups(&self) -> Vec<HeldGroup> {
+        let view = self.groups.fleet.view();
+        let mut held = Vec::new();
+        for driver in self.groups.all() {
+            let group = driver.group();
+            let holds = group.holds("");
+            if holds.is_empty() || group.archive.model().is_none() {
+                continue;
+            }
+            let cohort = group
+                .rollout_target()
+                .and_then(|to| view.state.cohort_of(to));
+            let is_in_running_cohort = cohort.is_some_and(|cohort| cohort.verdict.is_none())
+                && group.shares_rollout(&view);
+            held.push(HeldGroup {
+                name: driver.name.clone(),
+                causes: holds.iter().map(|hold| hold.cause).collect(),
+                is_shared: is_in_running_cohort || group.decisions().failed_in().is_some(),
+            });
+        }
+        held
     }
 
     /// The changes of the types that are no part of a configuration, oldest first.

@@ -23,6 +23,10 @@ use crate::fleet::{
 /// A correction has this time and the [`spread`] of a failed cohort to reach all groups and replicas. The remaining groups then start
 /// again. If they did so earlier, the correction would overtake their new rollout, and continue in a cohort without the canaries.
 const CORRECTION: Duration = Duration::from_secs(15);
+/// A pass visits each group. At a fixed rate, the cost of a rollout would grow with the square of their number, so passes without urgent
+/// news are further apart in a large fleet.
+const PAUSE_PER_GROUP: Duration = Duration::from_micros(250);
+const MAX_ROUTINE_PAUSE: Duration = Duration::from_secs(1);
 /// The votes that a replica reports, those with the most voters first.
 const MAX_REPORTED_VOTES: usize = 256;
 
@@ -58,6 +62,7 @@ impl Coordinator {
         let clock = &self.fleet.settings.clock;
         while let Some(drivers) = drivers() {
             let began = clock.elapsed();
+            let pause = routine_pause(drivers.len());
             let tick = self.pass(drivers, Joining::Gathered).await;
             // The pause grows with the work, so that constant news does not keep a thread busy with passes.
             let took = clock.elapsed() - began;
@@ -65,8 +70,19 @@ impl Coordinator {
             tokio::select! {
                 biased;
                 () = self.fleet.needs_pass.notified() => {}
-                () = sleep(tick.unwrap_or_default()), if tick.is_some() => {}
+                () = self.until_routine_pass(pause, tick) => {}
             }
+        }
+    }
+
+    /// Waits for the end of the `tick`, or for a change of the members of a cohort, but at least for the `pause`.
+    async fn until_routine_pass(&self, pause: Duration, tick: Option<Duration>) {
+        sleep(pause).await;
+        let rest_of_tick = tick.unwrap_or_default().saturating_sub(pause);
+        tokio::select! {
+            biased;
+            () = self.fleet.has_other_members.notified() => {}
+            () = sleep(rest_of_tick), if tick.is_some() => {}
         }
     }
 
@@ -126,6 +142,13 @@ impl Coordinator {
             None
         }
     }
+}
+
+fn routine_pause(groups: usize) -> Duration {
+    let groups = u32::try_from(groups).unwrap_or(u32::MAX);
+    // The loop has already waited for the least pause.
+    let pause = PAUSE_PER_GROUP.saturating_mul(groups).saturating_sub(PAUSE);
+    pause.min(MAX_ROUTINE_PAUSE)
 }
 
 /// Wakes the groups that the new view concerns. A large change joins its cohort in many portions, so waking all groups for

@@ -104,7 +104,7 @@ impl Driver {
                 let is_due = if group.disk_error.is_some() {
                     now >= retry
                 } else {
-                    group.is_unsaved
+                    group.needs_write()
                 };
                 if is_due && !group.is_writing() && group.newest_model().is_some() {
                     self.save(&mut group, Removal::Unused);
@@ -164,5 +164,16 @@ impl Driver {
             error,
             "cannot write to the disk; a restart would restore an older snapshot",
         );
+    }
+}
+
+/// An orderly stop writes the steps of a shared rollout. The disk finishes its writes before it closes.
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let mut group = self.group();
+        // A restored group must not write: another process that shares the file may have stored a newer model.
+        if group.is_unsaved && group.is_live() && group.newest_model().is_some() {
+            self.save(&mut group, Removal::Unused);
+        }
     }
 }

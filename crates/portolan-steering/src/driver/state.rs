@@ -89,7 +89,7 @@ impl Driver {
         if group.store_error.is_none() && (group.changes() > 0 || group.awaits_record()) {
             self.needs_sync.notify_one();
         }
-        if group.is_unsaved && self.stores.disk.is_some() {
+        if self.stores.disk.is_some() && group.needs_write() {
             self.needs_save.notify_one();
         }
         if let Some(outlet) = self.outlet.get() {

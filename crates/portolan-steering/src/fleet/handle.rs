@@ -35,7 +35,10 @@ pub(crate) struct Fleet {
     pub(crate) sharing_nodes: AtomicUsize,
     /// Orders the exchanges with the store.
     pub(super) known: tokio::sync::Mutex<Known>,
+    /// For news that must not wait, such as a NACK or a decision of another replica.
     pub(crate) needs_pass: Notify,
+    /// A group has begun or ended a shared rollout. A change of a mesh causes this in each group, so a large fleet can delay the pass.
+    pub(crate) has_other_members: Notify,
     pub(crate) needs_sync: Notify,
 }
 
@@ -122,6 +125,7 @@ impl Fleet {
             sharing_nodes: AtomicUsize::new(0),
             known: tokio::sync::Mutex::default(),
             needs_pass: Notify::new(),
+            has_other_members: Notify::new(),
             needs_sync: Notify::new(),
         }
     }

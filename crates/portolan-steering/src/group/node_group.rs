@@ -19,7 +19,7 @@ use super::rollout::{self, GroupRollout};
 use super::staging::Staging;
 use super::state::GroupState;
 use crate::archive::Archive;
-use crate::configuration::Config;
+use crate::configuration::{Config, ConfigId};
 use crate::fleet::{Cohort, Fleet, Past, View};
 use crate::rollout::plan::Canary;
 use crate::rollout::{Common, Rollout, Tally};
@@ -42,6 +42,8 @@ pub(crate) struct Group {
     pub(super) notices: Notices,
 
     pub(super) staging: Staging,
+    /// The target of the rollout in the last write.
+    pub(super) written_rollout: Option<ConfigId>,
     pub(crate) disk_error: Notice,
 
     pub(super) waking: Waking,
@@ -71,6 +73,7 @@ impl Group {
             retention: Retention::new(&state),
             notices: Notices::default(),
             staging: Staging::new(write_wait),
+            written_rollout: None,
             disk_error: None,
             waking: Waking::default(),
             generation: Generation::default(),

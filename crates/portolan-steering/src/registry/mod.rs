@@ -224,12 +224,15 @@ impl Groups {
             Arc::clone(&self.stores),
         ));
         let (mut task, running) = (JoinSet::new(), Arc::clone(&driver));
+        let has_disk = self.stores.disk.is_some();
+        // None of them ends. In this order, a decision that needs no record is final before the disk gets it, so it costs one write.
         let run = async move {
-            _ = tokio::join!(
-                running.keep_steering(),
-                running.keep_synced(),
-                running.keep_saved()
-            )
+            tokio::select! {
+                biased;
+                () = running.keep_steering() => {}
+                () = running.keep_synced() => {}
+                () = running.keep_saved(), if has_disk => {}
+            }
         };
         task.spawn_on(run, &self.runtime);
         Entry {

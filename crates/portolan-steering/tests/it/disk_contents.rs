@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
-use portolan_core::well_known::{ROUTE, SECRET};
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, SECRET};
 use portolan_core::{Resource, Snapshot, SnapshotWriter};
 use portolan_steering::{DiskStore, HoldCause, Steering};
 use portolan_testkit::fixture;
@@ -90,6 +91,44 @@ async fn equal_resources_and_hosts_are_stored_once_and_a_downgrade_copies_them()
 }
 
 #[tokio::test(start_paused = true)]
+async fn restored_route_configurations_and_empty_types_equal_the_published_ones() {
+    let directory = tempdir().unwrap();
+    let replica = Replica::start(on_disk(&directory));
+    let routes = sidecar(0, 0).lookup(&ROUTE, "r").present().unwrap().body();
+    let routes = Resource::builder(ROUTE, "r", routes);
+    let mut published = Vec::new();
+    for routes in [
+        routes.clone(),
+        routes.clone().version("0".repeat(32)),
+        routes.clone().alias("other"),
+        routes.ttl(Duration::from_secs(60)).on_demand(true),
+    ] {
+        let mut snapshot = Snapshot::builder();
+        snapshot.insert(routes).unwrap();
+        if published.len() % 2 == 1 {
+            snapshot.cover_only([CLUSTER]);
+        }
+        let snapshot = snapshot.build();
+        publish(&replica, &format!("g{}", published.len()), &snapshot);
+        published.push(snapshot);
+    }
+    stop(replica).await;
+
+    let replica = Replica::start(on_disk(&directory));
+    for (number, snapshot) in published.iter().enumerate() {
+        let restored = replica.0.get(&format!("g{number}")).unwrap();
+        assert_eq!(bodies(&restored), bodies(snapshot));
+        for url in [ROUTE, CLUSTER, LISTENER] {
+            let version = |snapshot: &Snapshot| Some(snapshot.set(&url)?.version().clone());
+            assert_eq!(version(&restored), version(snapshot), "{number} {url}");
+        }
+    }
+    // Each write replaces the index, so it must not have the URLs of the empty types.
+    let with_urls = "SELECT count(*) FROM archives WHERE instr(data, CAST('v3.Listener' AS BLOB))";
+    assert_eq!(number(&directory, with_urls), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_downgrade_refuses_a_store_that_is_in_use() {
     let directory = tempdir().unwrap();
     let file = directory.path().join("db");
@@ -153,6 +192,10 @@ async fn a_damaged_content_costs_only_the_groups_that_have_it() {
         format!("DELETE FROM contents WHERE {host}"),
         format!(
             "UPDATE contents SET segments = substr(segments, 17) WHERE instr(segments, (SELECT id FROM contents WHERE {host}))"
+        ),
+        // A restart takes the version of a route configuration as the hash of its body.
+        format!(
+            "UPDATE contents SET data = unhex(replace(hex(data), '0A0172', '0A0173')) WHERE instr(segments, (SELECT id FROM contents WHERE {host}))"
         ),
         "UPDATE logs SET data = substr(data, 2) WHERE name = 'first'".to_owned(),
     ];

@@ -493,3 +493,31 @@ async fn a_new_group_gets_the_change_of_a_failed_rollout_only_if_another_group_s
         assert_eq!(mesh.revisions().pop(), Some(expected));
     }
 }
+
+/// Among 4,000 groups, passes without urgent news are a second apart.
+#[tokio::test(start_paused = true)]
+async fn a_large_fleet_does_not_delay_the_verdict_on_nacks() {
+    const STEP: Duration = Duration::from_millis(20);
+    for offset in [0, 500] {
+        let mut mesh = Mesh::start(in_steps, 0).await;
+        for number in 0..8 {
+            mesh.add(&format!("g{number}"), 0);
+        }
+        let idle = own("idle", 1);
+        for number in 0..4_000 {
+            let _ = mesh.replicas[0].set(&format!("idle{number}"), idle.clone());
+        }
+        mesh.run(2).await;
+        mesh.publish(|group| own(group, BAD));
+        // The canaries only answer when their cohort is running.
+        tokio::time::sleep(Duration::from_millis(3_000 + offset)).await;
+        assert!(mesh.status(7).rollout.unwrap().shared.is_some());
+        for _ in 0..15 {
+            for node in &mut mesh.nodes {
+                node.envoy.advance(STEP);
+            }
+            tokio::time::sleep(STEP).await;
+        }
+        assert!(mesh.status(7).rollback.is_some(), "{offset} ms");
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use portolan_core::internal::protobuf::repeated;
+use portolan_core::internal::protobuf::{Value, Wire, fields, last, repeated};
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, TypeUrl};
 use portolan_references::pieces::Piece;
@@ -38,6 +38,36 @@ impl MemberKind {
 
     /// The deleted names in order, at the cost of the changed resources. A member that moves to another resource is not deleted.
     pub(crate) fn lost<G>(self, proposal: &Proposal<'_, G>) -> Vec<Name> {
+        if self.keeps_all(proposal) {
+            return Vec::new();
+        }
+        self.count_lost(proposal)
+    }
+
+    /// A proof without allocations for the usual change, in which routes are edited or hosts are added.
+    fn keeps_all<G>(self, proposal: &Proposal<'_, G>) -> bool {
+        for difference in proposal.differences() {
+            let Some((before, _)) = &difference.before else {
+                continue;
+            };
+            if !self.is_in(&difference.type_url) {
+                continue;
+            }
+            if !difference.lost().is_empty() {
+                return false;
+            }
+            for new in difference.upserts() {
+                if let Some(old) = before.get(new.name())
+                    && !keeps_hosts(old, new)
+                {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    fn count_lost<G>(self, proposal: &Proposal<'_, G>) -> Vec<Name> {
         let mut balance = BTreeMap::<Name, isize>::new();
         for difference in proposal
             .differences()
@@ -89,6 +119,34 @@ impl MemberKind {
         let members = Piece::members(resource).into_iter();
         members.filter_map(|piece| piece.member).collect()
     }
+}
+
+/// Whether `new` is a well-formed route configuration that has the hosts of `old` in the same order, with or without further ones.
+fn keeps_hosts(old: &Resource, new: &Resource) -> bool {
+    if *new.type_url() != ROUTE {
+        return false;
+    }
+    let old_body = old.body();
+    let mut unmatched = repeated(&old_body, CONTENT).map(name_of_host).peekable();
+    for field in fields(&new.body()) {
+        match field {
+            Ok((CONTENT, Value::Bytes(host))) => {
+                let Some(name) = name_of_host(host) else {
+                    return false;
+                };
+                unmatched.next_if(|old_name| *old_name == Some(name));
+            }
+            Ok(_) => {}
+            Err(_) => return false,
+        }
+    }
+    unmatched.peek().is_none()
+}
+
+/// `None` if the host is malformed.
+fn name_of_host(host: &[u8]) -> Option<&str> {
+    let name = last(host, NAME, Wire::Bytes).ok()?;
+    str::from_utf8(name.and_then(Value::bytes).unwrap_or_default()).ok()
 }
 
 /// The virtual hosts of the route configurations inside a listener, which are usual in a converted static configuration.
@@ -203,6 +261,35 @@ mod tests {
             denial([inline(0..40)], [inline(0..0), table("a", 0..40)]),
             None
         );
+    }
+
+    /// Each list of up to three of three names, also with a malformed end.
+    #[test]
+    fn the_proof_that_no_host_is_deleted_agrees_with_the_count() {
+        let mut snapshots = Vec::new();
+        for number in 0..128_u8 {
+            let mut body = Vec::new();
+            for host in [number % 4, number / 4 % 4, number / 16 % 4] {
+                body.extend(named(2, 1, host..3.min(host + 1)));
+            }
+            if number >= 64 {
+                body.push(0x12);
+            }
+            let mut builder = Snapshot::builder();
+            builder.insert(Resource::builder(ROUTE, "r", body)).unwrap();
+            snapshots.push(builder.build());
+        }
+        let mut proofs = 0;
+        for old in &snapshots {
+            for new in &snapshots {
+                let proposal = Proposal::new(&"edge", Some(old), new);
+                if MemberKind::Host.keeps_all(&proposal) {
+                    assert_eq!(MemberKind::Host.count_lost(&proposal), [] as [Name; 0]);
+                    proofs += 1;
+                }
+            }
+        }
+        assert!(proofs > snapshots.len(), "{proofs}");
     }
 
     #[test]

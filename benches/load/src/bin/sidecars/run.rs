@@ -189,8 +189,8 @@ impl<'a> Mesh<'a> {
     }
 
     async fn idle(&self, server: &Server) -> Result<Duration, Error> {
-        // A small fleet is only a test of this program.
-        let seconds = if self.all < 100 { 1 } else { 5 };
+        // A small fleet is only a test of this program. The page reads a large one once in up to 10 s.
+        let seconds = if self.all < 100 { 1 } else { 30 };
         let before = server.cpu_time()?;
         sleep(Duration::from_secs(seconds.into())).await;
         Ok(server.cpu_time()?.since(&before) / seconds)

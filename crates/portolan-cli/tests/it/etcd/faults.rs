@@ -47,6 +47,8 @@ async fn replicas_judge_a_rollout_together_although_etcd_is_killed() {
     for proxy in &others {
         proxy.reaches("shop", "2").await;
     }
+    // The next change would overtake a rollout that has not ended, and its failure would return to the configuration before.
+    second.shows(&["history", "edge"], "completed");
 
     files.set_hosts(INVALID, "3");
     second.shows(&["status"], "A rollback is in effect");
@@ -96,6 +98,8 @@ async fn a_quarantine_outlasts_its_replica_and_a_command_acts_on_all() {
     owner.start();
     files.set_hosts("4", "4");
     new.reaches("shop", "4").await;
+    // A replica can only return to a configuration that it has read.
+    owner.shows(&["diff", "edge"], "\"4\"");
     files.set_hosts("4", "5");
     owner.shows(&["diff", "edge"], "\"5\"");
     new.reaches("shop", "5").await;

@@ -1,9 +1,10 @@
-use portolan_core::TypeUrl;
+use portolan_core::{Resource, TypeUrl, well_known};
 use portolan_resources::build::ClusterExt;
 use portolan_resources::{TypedResource, build};
 use proptest::prelude::*;
 
 use super::*;
+use crate::schema::typed_structs::validate;
 
 /// Messages without violations.
 fn valid_messages() -> Vec<(TypeUrl, Vec<u8>)> {
@@ -43,10 +44,43 @@ proptest! {
         let mut thorough = Walk {
             validator: &validator,
             pass: Pass::Thorough,
-            found: Vec::new(), warnings: None,
+            found: Vec::new(),
+            warnings: None,
+            valid_hosts: &[],
         };
         let plan = message_of(url.as_str()).expect("the type is in the schema");
         thorough.message(plan, &bytes, &Location::START);
-        prop_assert_eq!(walk(&validator, url.as_str(), &bytes, false), thorough.found);
+        prop_assert_eq!(walk(&validator, url.as_str(), &bytes, false, &[]), thorough.found);
+    }
+
+    /// Several route configurations take hosts from a few, of which some are damaged, or have the domain of another one.
+    #[test]
+    fn skipping_known_hosts_finds_the_same_violations(
+        damage in prop::collection::vec((0..40_usize, any::<prop::sample::Index>(), 0..64_u8), 0..3),
+        selections in prop::collection::vec((0..10_usize, prop::option::of(0..40_usize)), 1..6),
+    ) {
+        let mut hosts = Vec::new();
+        for number in 0..40 {
+            let name = format!("service-{number}.namespace.example.org");
+            let host = build::virtual_host(&name, [&name], [build::prefix_route("/", &name)]);
+            hosts.push(prost::Message::encode_to_vec(&build::route_configuration("", [host])));
+        }
+        for (host, at, byte) in damage {
+            *at.get_mut(&mut hosts[host]) = byte;
+        }
+        let validator = Validator::new();
+        let mut resources = Vec::new();
+        for (first, further) in selections {
+            let mut body = b"\x0a\x01r".to_vec();
+            for host in (first..first + 30).chain(further) {
+                body.extend(&hosts[host]);
+            }
+            let resource = Resource::builder(well_known::ROUTE, "r", body.clone()).build().unwrap();
+            let expected = validate(&validator, well_known::ROUTE.as_str(), &body, true, &[]);
+            prop_assert_eq!(validator.of_resource(&resource, u32::MAX), expected);
+            prop_assert!(resource.segments().is_some());
+            // The results last as long as a resource has the host.
+            resources.push(resource);
+        }
     }
 }

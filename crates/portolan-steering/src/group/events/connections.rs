@@ -171,6 +171,9 @@ impl Group {
             Some(rollout) => is_nacking || rollout.has_answers(),
             None => false,
         };
+        if is_nacking && archive.rollout_target().is_some() {
+            state.fleet.needs_pass.notify_one();
+        }
         has_new_sets || needs_search || affects_rollout || stream.probing.is_some()
     }
 

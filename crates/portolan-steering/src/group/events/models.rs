@@ -17,6 +17,7 @@ use portolan_core::Snapshot;
 use crate::archive::{Archive, Circumstances};
 use crate::configuration::compose::compose;
 use crate::configuration::{Config, ConfigId};
+use crate::decisions::DecisionChange;
 use crate::group::fleet::following::Follower;
 use crate::group::node_group::Group;
 use crate::group::reports::notices::update_notice;
@@ -99,6 +100,27 @@ impl Group {
             || state.served() != state.model_id()
     }
 
+    /// Whether the archive has changes that the disk needs now.
+    pub(crate) fn needs_write(&self) -> bool {
+        self.state.is_unsaved && !self.has_only_unsaved_steps()
+    }
+
+    /// Whether the group follows a shared rollout whose start is on the disk. The record of the fleet has the steps, and a restart takes
+    /// them from there. So each group of a mesh writes a change twice: with its model, and at its end.
+    fn has_only_unsaved_steps(&self) -> bool {
+        let state = &self.state;
+        let decisions = state.decisions();
+        let Some(rollout) = decisions.rollout() else {
+            return false;
+        };
+        let is_written =
+            self.written_rollout == Some(rollout.to) && state.model_id() == Some(rollout.to);
+        let has_no_record = state.revision == Some(0) && state.store_error.is_none();
+        // Only this group knows its NACKs and suspects.
+        let has_findings = rollout.has_answers() || !decisions.quarantine.0.is_empty();
+        is_written && has_no_record && !has_findings && self.shares_rollout(&state.fleet.view())
+    }
+
     /// Starts a write. Returns its number, and the archive as it is after the newest model.
     pub(crate) fn begin_write(&mut self) -> (u64, Archive) {
         self.state.follow_clock();
@@ -107,7 +129,15 @@ impl Group {
         let mut archive = self.state.archive.clone();
         if let Some(model) = self.staging.newest() {
             archive.add_model(model.clone(), self.circumstances(), &self.state.settings);
+            // The nodes get an urgent model right after this write, so a restart must not find its rollout.
+            if model.snapshot.is_urgent() && archive.rollout_target() == Some(model.id) {
+                let complete = DecisionChange::Rollout(model.id, RolloutChange::Complete);
+                archive
+                    .ledger
+                    .push(complete, self.state.settings.clock.time());
+            }
         }
+        self.written_rollout = archive.rollout_target();
         let number = self.staging.begin(self.state.settings.clock.elapsed());
         (number, archive)
     }

@@ -37,6 +37,8 @@ pub(crate) struct Follower {
     last_attempt: Option<Attempt>,
     /// The news that the last pass of the fleet was started for.
     announced: News,
+    /// The same for the configuration that needs the verdict of a cohort.
+    announced_config: Option<ConfigId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -57,10 +59,9 @@ struct Attempt {
     model: ConfigId,
 }
 
-/// The facts of a group whose change needs a pass of the fleet.
+/// The facts of a group whose change needs a pass of the fleet at once.
 #[derive(Debug, Default, PartialEq)]
 struct News {
-    config_for_cohort: Option<ConfigId>,
     failed_in: Option<ConfigId>,
     /// The model, while another one could be the correction of a failed cohort.
     model_after_test: Option<ConfigId>,
@@ -295,8 +296,12 @@ impl Follower {
     /// Starts a pass of the fleet if the group has news for it.
     pub(crate) fn announce(&mut self, state: &GroupState, membership: &Membership, view: &View) {
         let decisions = state.decisions();
+        let config_for_cohort = membership.config_for_cohort(state, view);
+        if config_for_cohort != self.announced_config {
+            self.announced_config = config_for_cohort;
+            state.fleet.has_other_members.notify_one();
+        }
         let mut news = News {
-            config_for_cohort: membership.config_for_cohort(state, view),
             failed_in: decisions.failed_in(),
             model_after_test: None,
             order: decisions.order().map_or(0, |order| order.id),

@@ -126,7 +126,7 @@ impl GroupState {
 
     /// The configuration that is being rolled out.
     pub(crate) fn rollout_target(&self) -> Option<ConfigId> {
-        Some(self.decisions().rollout()?.to)
+        self.archive.rollout_target()
     }
 
     /// Whether some suspect has a quorum.

@@ -1,14 +1,22 @@
 //! Looks for damage in a file at the start. It changes nothing; [`repair`](super::repair) does.
 
-use std::collections::HashSet;
 use std::path::Path;
 
 use rusqlite::{Connection, ErrorCode};
 
 use super::contents;
 use super::log::{self, Rows};
+use super::restore::Restoration;
 use super::schema;
-use crate::archive::{ContentId, contents_of};
+use super::statements::Statements;
+use crate::archive::{ContentIds, contents_of};
+
+/// The result of the check.
+pub(super) enum Health {
+    /// With the groups as the check has read them. A group of a later release can be unreadable without any damage.
+    Intact(Box<Restoration>),
+    Damaged(Problem),
+}
 
 /// The first damage in a file.
 #[derive(Debug)]
@@ -39,9 +47,9 @@ pub(super) fn format(path: &Path, connection: &Connection) -> rusqlite::Result<i
     })
 }
 
-pub(super) fn check(connection: &Connection) -> rusqlite::Result<Option<Problem>> {
+pub(super) fn check(connection: &Connection) -> rusqlite::Result<Health> {
     match inspect(connection) {
-        Err(error) if is_damage(&error) => Ok(Some(Problem {
+        Err(error) if is_damage(&error) => Ok(Health::Damaged(Problem {
             text: error.to_string(),
             extent: Extent::Structure,
         })),
@@ -49,27 +57,38 @@ pub(super) fn check(connection: &Connection) -> rusqlite::Result<Option<Problem>
     }
 }
 
-fn inspect(connection: &Connection) -> rusqlite::Result<Option<Problem>> {
-    let found = |text, extent| Ok(Some(Problem { text, extent }));
+fn inspect(connection: &Connection) -> rusqlite::Result<Health> {
+    let damaged = |text, extent| Ok(Health::Damaged(Problem { text, extent }));
     let transaction = connection.unchecked_transaction()?;
     let result: String =
         transaction.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
     if result != "ok" {
-        return found(result.replace('\n', " "), Extent::Structure);
+        return damaged(result.replace('\n', " "), Extent::Structure);
     }
     schema::number(&transaction, "SELECT revision FROM clock")?;
-    let groups = log::groups(&transaction)?;
-    let contents = contents::check(&transaction)?;
-    if !contents.damaged_rows.is_empty() {
-        let text = "the checksum of a stored resource is wrong".to_owned();
-        return found(text, Extent::Rows);
+    let restoration = Restoration::read(&transaction)?;
+    let is_surely_intact = restoration.has_all_groups()
+        && contents::are_others_intact(&transaction, &restoration.contents.known)?;
+    if !is_surely_intact && let Some(text) = damaged_row(&transaction)? {
+        return damaged(text, Extent::Rows);
     }
-    for group in groups {
-        let rows = intact_rows(&transaction, &group)?;
+    Ok(Health::Intact(Box::new(restoration)))
+}
+
+/// Describes the first row with a wrong checksum, or that lacks a content.
+fn damaged_row(transaction: &Connection) -> rusqlite::Result<Option<String>> {
+    let contents = contents::check(transaction)?;
+    if !contents.damaged_rows.is_empty() {
+        return Ok(Some(
+            "the checksum of a stored resource is wrong".to_owned(),
+        ));
+    }
+    for group in log::groups(transaction)? {
+        let rows = intact_rows(transaction, &group)?;
         if !rows.is_some_and(|rows| has_all_contents(&rows, &contents.intact)) {
-            let text =
-                format!("the checksum of the group {group:?} is wrong, or it lacks a resource");
-            return found(text, Extent::Rows);
+            return Ok(Some(format!(
+                "the checksum of the group {group:?} is wrong, or it lacks a resource"
+            )));
         }
     }
     Ok(None)
@@ -77,13 +96,13 @@ fn inspect(connection: &Connection) -> rusqlite::Result<Option<Problem>> {
 
 /// `None` if the rows of the group are damaged.
 pub(super) fn intact_rows(transaction: &Connection, group: &str) -> rusqlite::Result<Option<Rows>> {
-    match log::read(transaction, group) {
+    match log::read(&mut Statements::new(transaction), group) {
         Err(error) if is_damage(&error) => Ok(None),
         result => result,
     }
 }
 
-pub(super) fn has_all_contents(rows: &Rows, intact: &HashSet<ContentId>) -> bool {
+pub(super) fn has_all_contents(rows: &Rows, intact: &ContentIds) -> bool {
     let mut ids = rows.entries.iter().flat_map(|entry| contents_of(entry));
     ids.all(|id| intact.contains(&id))
 }

@@ -4,7 +4,6 @@
 //! log of a group without counting. A sweep reads all logs instead. It waits until the table has grown by as many bytes as the
 //! previous sweep found in use, so its cost is proportional to the writes.
 
-use std::collections::HashSet;
 use std::error::Error;
 use std::time::Instant;
 
@@ -12,7 +11,7 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension, Statement};
 
 use super::schema::{self, FORMAT};
-use crate::archive::{Content, ContentId, KnownContents, contents_of};
+use crate::archive::{Content, ContentId, ContentIds, KnownContents, contents_of};
 
 /// The least growth in bytes between two sweeps.
 const MIN_GROWTH: usize = 64 << 10;
@@ -50,6 +49,12 @@ impl Contents {
             self.known = KnownContents::default();
         }
         Ok(())
+    }
+
+    /// Whether no other process has committed since [`begin`](Self::begin).
+    pub(super) fn is_current(&self, connection: &Connection) -> rusqlite::Result<bool> {
+        let version = schema::number(connection, "PRAGMA data_version")?;
+        Ok(self.data_version == Some(version))
     }
 
     /// Writes the new contents. Call it after the logs, so that a sweep can free the room of those that were replaced.
@@ -93,7 +98,7 @@ impl Contents {
 
     /// Deletes the contents that no log refers to. Returns the bytes of the logs and the remaining contents.
     fn sweep(&mut self, transaction: &Connection) -> rusqlite::Result<usize> {
-        let mut used = HashSet::new();
+        let mut used = ContentIds::default();
         let mut used_bytes = 0;
         let mut logs = transaction.prepare("SELECT data FROM logs")?;
         let mut rows = logs.query([])?;
@@ -154,7 +159,7 @@ pub(super) fn load(
 #[derive(Default)]
 pub(super) struct Checked {
     /// The contents that have the right checksum, as do all their segments.
-    pub(super) intact: HashSet<ContentId>,
+    pub(super) intact: ContentIds,
     /// The numbers of the rows with a wrong checksum.
     pub(super) damaged_rows: Vec<i64>,
 }
@@ -167,10 +172,7 @@ pub(super) fn check(transaction: &Connection) -> rusqlite::Result<Checked> {
     let mut contents = transaction.prepare("SELECT rowid, id, segments, data FROM contents")?;
     let mut rows = contents.query([])?;
     while let Some(row) = rows.next()? {
-        let computed = match (row.get_ref(2)?, row.get_ref(3)?) {
-            (ValueRef::Blob(segments), ValueRef::Blob(data)) => Some(ContentId::of(segments, data)),
-            _ => None,
-        };
+        let computed = checksum(row.get_ref(2)?, row.get_ref(3)?);
         match id_in(row.get_ref(1)?) {
             Some(id) if computed == Some(id) => drop(checked.intact.insert(id)),
             _ => checked.damaged_rows.push(row.get(0)?),
@@ -182,6 +184,42 @@ pub(super) fn check(transaction: &Connection) -> rusqlite::Result<Checked> {
         }
     })?;
     Ok(checked)
+}
+
+/// Whether the rows that are not `known` have the right checksums too. No log needs them, so they are few.
+pub(super) fn are_others_intact(
+    transaction: &Connection,
+    known: &KnownContents,
+) -> rusqlite::Result<bool> {
+    if !schema::has_contents(transaction)? {
+        return Ok(true);
+    }
+    // This reads only the index of the table.
+    let mut ids = transaction.prepare("SELECT id FROM contents")?;
+    let mut select = transaction.prepare(SELECT)?;
+    let mut rows = ids.query([])?;
+    while let Some(row) = rows.next()? {
+        let Some(id) = id_in(row.get_ref(0)?) else {
+            return Ok(false);
+        };
+        if known.has(id) {
+            continue;
+        }
+        let computed =
+            select.query_row([id.0], |row| Ok(checksum(row.get_ref(0)?, row.get_ref(1)?)));
+        if computed.optional()?.flatten() != Some(id) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// `None` for a damaged value.
+fn checksum(segments: ValueRef<'_>, data: ValueRef<'_>) -> Option<ContentId> {
+    Some(ContentId::of(
+        segments.as_blob().ok()?,
+        data.as_blob().ok()?,
+    ))
 }
 
 /// Calls `visit` with the id and the segments of each route configuration.

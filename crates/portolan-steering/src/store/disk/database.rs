@@ -9,11 +9,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
 use tokio::sync::oneshot;
 
-use super::contents::{self, Contents};
+use super::contents::Contents;
 use super::files::Files;
 use super::log::{self, Log};
+use super::restore::Restoration;
 use super::schema;
-use crate::archive::{Archive, ContentReader, Secrets};
+use super::statements::Statements;
+use crate::archive::{Archive, Secrets};
 use crate::store::archive_store::{Removal, Save};
 
 /// A process confirms this often that it serves its groups. After three such times, it counts as stopped.
@@ -22,6 +24,8 @@ pub(super) const HEARTBEAT: Duration = Duration::from_secs(20);
 pub(super) struct Database {
     pub(super) connection: Connection,
     files: Files,
+    /// The groups as the check at the start has read them, until [`restore`](Self::restore) takes them.
+    checked: Option<Box<Restoration>>,
     /// The logs of the groups that this process has written, and so serves.
     logs: HashMap<String, Log>,
     /// The logs from the start that the first write of their group can continue.
@@ -48,11 +52,16 @@ pub(super) enum Write {
 }
 
 impl Database {
-    pub(super) fn new(connection: Connection, files: Files) -> Self {
+    pub(super) fn new(
+        connection: Connection,
+        files: Files,
+        checked: Option<Box<Restoration>>,
+    ) -> Self {
         let process = join_users(&connection);
         let database = Self {
             connection,
             files,
+            checked,
             logs: HashMap::new(),
             restored_logs: HashMap::new(),
             contents: Contents::default(),
@@ -65,39 +74,20 @@ impl Database {
         database
     }
 
-    /// Reads the archive of each group, or the reason why it is unreadable. The memory has only one log at a time.
+    /// Reads the archive of each group, or the reason why it is unreadable.
     pub(super) fn restore(
         &mut self,
         secrets: Secrets,
     ) -> rusqlite::Result<Vec<(String, Result<Archive, String>)>> {
         self.secrets = secrets;
-        let transaction = self.connection.transaction()?;
-        let groups = log::groups(&transaction)?;
-        self.contents.begin(&transaction)?;
-        let mut select = transaction.prepare(contents::SELECT);
-        let mut load = |id| contents::load(&mut select, id);
-        let mut reader = ContentReader::new(&mut load);
-        let mut restored = Vec::new();
-        for group in groups {
-            let archive = match log::read(&transaction, &group) {
-                Ok(Some(rows)) => {
-                    self.restored.insert(group.clone(), rows.checksum);
-                    match Log::restore(&rows, &mut reader) {
-                        Ok((archive, log)) => {
-                            self.restored_logs
-                                .extend(log.map(|log| (group.clone(), log)));
-                            Ok(archive)
-                        }
-                        Err(error) => Err(error.to_string()),
-                    }
-                }
-                Ok(None) => Err("the checksum of the stored publications is wrong".to_owned()),
-                Err(error) => Err(error.to_string()),
-            };
-            restored.push((group, archive));
-        }
-        self.contents.known = reader.into_known();
-        Ok(restored)
+        let restoration = match self.checked.take() {
+            Some(checked) if checked.contents.is_current(&self.connection)? => *checked,
+            _ => Restoration::read(&*self.connection.transaction()?)?,
+        };
+        self.restored_logs = restoration.logs;
+        self.restored = restoration.checksums;
+        self.contents = restoration.contents;
+        Ok(restoration.archives)
     }
 
     /// Commits writes together, and answers each of them. `describe` turns an error into its message.
@@ -208,6 +198,7 @@ impl Database {
         // new one reads.
         self.connection = schema::connect(path)?;
         self.contents = Contents::default();
+        self.checked = None;
         schema::number(
             &self.connection,
             &format!("PRAGMA max_page_count = {max_pages}"),
@@ -245,6 +236,7 @@ impl Database {
             .connection
             .transaction_with_behavior(TransactionBehavior::Immediate)?;
         self.contents.begin(&transaction)?;
+        let mut statements = Statements::new(&transaction);
         let mut has_logs = false;
         let mut results = Vec::new();
         for write in writes {
@@ -270,17 +262,24 @@ impl Database {
                         restored.unwrap_or_else(|| Log::new(save.secrets))
                     });
                     let contents = &mut self.contents.known;
-                    log.write(&transaction, group, &save.archive, save.secrets, contents)?;
+                    log.write(
+                        &mut statements,
+                        group,
+                        &save.archive,
+                        save.secrets,
+                        contents,
+                    )?;
                     has_logs = true;
                     if let Some(process) = self.process.filter(|_| log.is_first_write()) {
-                        transaction
-                            .prepare("REPLACE INTO users VALUES (?, ?, ?)")?
+                        statements
+                            .get("REPLACE INTO users VALUES (?, ?, ?)")?
                             .execute((group, process, seconds()))?;
                     }
                     true
                 }
             });
         }
+        drop(statements);
         if has_logs {
             self.contents.write(&transaction)?;
         }
@@ -313,8 +312,9 @@ fn remove(
     process: Option<i64>,
     revoked: Option<i64>,
 ) -> rusqlite::Result<bool> {
+    let mut statements = Statements::new(transaction);
     if let Some(process) = process {
-        let is_revoked = revoked.is_some() && log::checksum(transaction, group)? == revoked;
+        let is_revoked = revoked.is_some() && log::checksum(&mut statements, group)? == revoked;
         let stopped = if is_revoked {
             i64::MAX
         } else {
@@ -331,7 +331,7 @@ fn remove(
             return Ok(false);
         }
     }
-    log::delete(transaction, group).map(|()| true)
+    log::delete(&mut statements, group).map(|()| true)
 }
 
 fn swap(

@@ -9,6 +9,7 @@ use rusqlite::{Connection, ErrorCode, TransactionBehavior};
 use super::contents;
 use super::log;
 use super::schema::{self, FORMAT};
+use super::statements::Statements;
 use crate::archive::{ContentReader, entry_in_format_1, index_in_format_1};
 
 /// Gives each group a copy of its resources. One transaction does that, so an interrupted conversion changes nothing.
@@ -51,7 +52,7 @@ fn convert(connection: &mut Connection) -> Result<(), Box<dyn Error + Send + Syn
                     "the group {group:?} is damaged: {cause}; start this release once, so that it repairs the file"
                 )
             };
-            let Some(mut rows) = log::read(&transaction, &group)? else {
+            let Some(mut rows) = log::read(&mut Statements::new(&transaction), &group)? else {
                 return Err(damaged(&"its checksum is wrong").into());
             };
             for entry in &mut rows.entries {

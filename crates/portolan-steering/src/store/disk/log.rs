@@ -3,6 +3,7 @@
 use portolan_core::{EntryForm, Resource};
 use rusqlite::{Connection, OptionalExtension};
 
+use super::statements::Statements;
 use crate::archive::{
     Archive, ContentReader, Encoder, KnownContents, Secrets, contents_of, decode_with,
 };
@@ -103,14 +104,14 @@ impl Log {
     /// Writes an archive within a transaction. Call [`committed`](Self::committed) after its end.
     pub(super) fn write(
         &mut self,
-        transaction: &Connection,
+        statements: &mut Statements<'_>,
         group: &str,
         archive: &Archive,
         secrets: Secrets,
         contents: &mut KnownContents,
     ) -> rusqlite::Result<()> {
         // After a write of another process, the log starts again.
-        let is_own = self.is_new() || checksum(transaction, group)? == self.checksum;
+        let is_own = self.is_new() || checksum(statements, group)? == self.checksum;
         if !is_own || self.room == 0 || self.written + self.unwritten.len() >= MAX_ENTRIES {
             *self = Self::new(secrets);
         }
@@ -134,12 +135,12 @@ impl Log {
             self.unwritten.push(entry);
         }
         if self.is_new() {
-            delete(transaction, group)?;
+            delete(statements, group)?;
         }
         let entries = self.unwritten.iter().map(|entry| &entry.bytes);
-        append(transaction, group, self.written, entries)?;
+        append(statements, group, self.written, entries)?;
         self.next_checksum = link(self.chain, &encoded.index);
-        put_index(transaction, group, self.next_checksum, &encoded.index)
+        put_index(statements, group, self.next_checksum, &encoded.index)
     }
 
     pub(super) fn committed(&mut self) {
@@ -176,18 +177,21 @@ pub(super) fn groups(connection: &Connection) -> rusqlite::Result<Vec<String>> {
         .collect()
 }
 
-pub(super) fn checksum(connection: &Connection, group: &str) -> rusqlite::Result<Option<i64>> {
-    let mut query = connection.prepare("SELECT checksum FROM archives WHERE name = ?")?;
+pub(super) fn checksum(
+    statements: &mut Statements<'_>,
+    group: &str,
+) -> rusqlite::Result<Option<i64>> {
+    let query = statements.get("SELECT checksum FROM archives WHERE name = ?")?;
     query.query_row([group], |row| row.get(0)).optional()
 }
 
-/// `None` if the checksum is wrong. The caller holds a transaction.
-pub(super) fn read(transaction: &Connection, group: &str) -> rusqlite::Result<Option<Rows>> {
-    let mut query = transaction.prepare("SELECT data FROM logs WHERE name = ? ORDER BY number")?;
+/// `None` if the checksum is wrong.
+pub(super) fn read(statements: &mut Statements<'_>, group: &str) -> rusqlite::Result<Option<Rows>> {
+    let query = statements.get("SELECT data FROM logs WHERE name = ? ORDER BY number")?;
     let entries: Vec<Vec<u8>> = query
         .query_map([group], |row| row.get(0))?
         .collect::<Result<_, _>>()?;
-    let mut query = transaction.prepare("SELECT checksum, data FROM archives WHERE name = ?")?;
+    let query = statements.get("SELECT checksum, data FROM archives WHERE name = ?")?;
     let (checksum, index): (i64, Vec<u8>) = query.query_row([group], |row| row.try_into())?;
     let chain = chain_of(&entries);
     if link(chain, &index) != checksum {
@@ -208,14 +212,15 @@ pub(super) fn replace(
     entries: &[Vec<u8>],
     index: &[u8],
 ) -> rusqlite::Result<()> {
-    delete(transaction, group)?;
-    append(transaction, group, 0, entries.iter())?;
-    put_index(transaction, group, link(chain_of(entries), index), index)
+    let statements = &mut Statements::new(transaction);
+    delete(statements, group)?;
+    append(statements, group, 0, entries.iter())?;
+    put_index(statements, group, link(chain_of(entries), index), index)
 }
 
 /// Adds entries to a log that has `existing` ones.
 fn append<'a>(
-    transaction: &Connection,
+    statements: &mut Statements<'_>,
     group: &str,
     existing: usize,
     entries: impl ExactSizeIterator<Item = &'a Vec<u8>>,
@@ -223,7 +228,7 @@ fn append<'a>(
     if entries.len() == 0 {
         return Ok(());
     }
-    let mut insert = transaction.prepare("INSERT INTO logs VALUES (?, ?, ?)")?;
+    let insert = statements.get("INSERT INTO logs VALUES (?, ?, ?)")?;
     for (number, entry) in (existing as i64 + 1..).zip(entries) {
         insert.execute((group, number, entry))?;
     }
@@ -231,21 +236,21 @@ fn append<'a>(
 }
 
 fn put_index(
-    transaction: &Connection,
+    statements: &mut Statements<'_>,
     group: &str,
     checksum: i64,
     index: &[u8],
 ) -> rusqlite::Result<()> {
-    let mut replace = transaction.prepare("REPLACE INTO archives VALUES (?, ?, ?)")?;
+    let replace = statements.get("REPLACE INTO archives VALUES (?, ?, ?)")?;
     replace.execute((group, checksum, index)).map(drop)
 }
 
-pub(super) fn delete(transaction: &Connection, group: &str) -> rusqlite::Result<()> {
-    transaction
-        .prepare("DELETE FROM logs WHERE name = ?")?
+pub(super) fn delete(statements: &mut Statements<'_>, group: &str) -> rusqlite::Result<()> {
+    statements
+        .get("DELETE FROM logs WHERE name = ?")?
         .execute([group])?;
-    transaction
-        .prepare("DELETE FROM archives WHERE name = ?")?
+    statements
+        .get("DELETE FROM archives WHERE name = ?")?
         .execute([group])
         .map(drop)
 }
@@ -293,7 +298,7 @@ mod tests {
             };
             let transaction = connection.transaction().unwrap();
             log.write(
-                &transaction,
+                &mut Statements::new(&transaction),
                 "edge",
                 &archive,
                 Secrets::Omit,
@@ -311,7 +316,10 @@ mod tests {
             Vec::from_iter(log.unwritten.iter().map(|entry| entry.size() > 500)),
             [true, false, false]
         );
-        let bytes = read(&connection, "edge").unwrap().unwrap().archive();
+        let bytes = read(&mut Statements::new(&connection), "edge")
+            .unwrap()
+            .unwrap()
+            .archive();
         let mut select = connection.prepare(contents::SELECT);
         let mut load = |id| contents::load(&mut select, id);
         let (restored, _) = decode_with(&bytes, &mut ContentReader::new(&mut load)).unwrap();

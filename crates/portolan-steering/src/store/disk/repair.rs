@@ -13,6 +13,7 @@ use rusqlite::{Connection, TransactionBehavior};
 
 use super::check::{Extent, Problem, has_all_contents, intact_rows};
 use super::files::with_suffix;
+use super::statements::Statements;
 use super::{contents, log, salvage, schema};
 use crate::archive::{ContentReader, without_lost_contents};
 
@@ -181,7 +182,7 @@ fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
             log::replace(&transaction, &group, &reduced.entries, &reduced.index)?;
             remains.reduced_groups += 1;
         } else {
-            log::delete(&transaction, &group)?;
+            log::delete(&mut Statements::new(&transaction), &group)?;
             remains.lost_groups += 1;
         }
     }

@@ -10,7 +10,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
-use super::check;
+use super::check::{self, Health};
 use super::database::{self, Database, Write};
 use super::downgrade;
 use super::files::Files;
@@ -90,11 +90,15 @@ impl DiskStore {
             return Err(error_at(path, schema::unsupported(format)));
         }
         let mut damage = None;
-        if let Some(problem) = check::check(&connection).map_err(failed)? {
-            drop(connection);
-            let found = damage.insert(repair::repair(path, &problem));
-            tracing::error!(damage = LogLimit::cut(&found.text), "the store is damaged");
-            connection = schema::connect(path).map_err(failed)?;
+        let mut checked = None;
+        match check::check(&connection).map_err(failed)? {
+            Health::Intact(restoration) => checked = Some(restoration),
+            Health::Damaged(problem) => {
+                drop(connection);
+                let found = damage.insert(repair::repair(path, &problem));
+                tracing::error!(damage = LogLimit::cut(&found.text), "the store is damaged");
+                connection = schema::connect(path).map_err(failed)?;
+            }
         }
         // The first read creates the write-ahead log of a restored backup.
         let opened = schema::complete(&connection)
@@ -107,7 +111,7 @@ impl DiskStore {
             });
         }
         let files = Files::at(path);
-        let database = Database::new(connection, files.clone());
+        let database = Database::new(connection, files.clone(), checked);
         let size = Arc::clone(&database.size);
         let writer = Writer::start(database, path.into()).map_err(|error| error_at(path, error))?;
         let shared = Arc::new(Shared {
@@ -299,8 +303,11 @@ impl ArchiveStore for DiskStore {
         let left = lock(&self.shared.waited).left(group, self.write_wait, began);
         let busy_for = self.shared.writer.busy_for().unwrap_or(Duration::MAX);
         let limit = left.min(self.write_wait.saturating_sub(busy_for));
+        if limit.is_zero() {
+            return;
+        }
+        self.shared.writer.hurry();
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-            _ if limit.is_zero() => return,
             Ok(RuntimeFlavor::MultiThread) => block_in_place(|| receipt.wait(number, limit)),
             _ => receipt.wait(number, limit),
         }

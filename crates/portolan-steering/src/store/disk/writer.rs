@@ -21,6 +21,9 @@ const HANGS: Duration = Duration::from_secs(10);
 /// not have all their encoded logs.
 const MAX_BATCH: usize = 128;
 
+/// After a batch of several groups, the next one gathers further writes for this time. A transaction costs as much as several writes.
+const GATHERING: Duration = Duration::from_millis(20);
+
 pub(super) type Call = Box<dyn FnOnce(&mut Database) + Send>;
 
 /// Dropping it finishes the waiting work, and closes the file.
@@ -43,6 +46,10 @@ struct Queue {
     last_saved: String,
     /// The start of the current batch.
     busy_since: Option<Instant>,
+    /// Set from a batch of several groups until the next batch has gathered its writes.
+    is_in_burst: bool,
+    /// Whether a publisher waits for one of the `saves`.
+    is_awaited: bool,
     is_watched: bool,
     is_closed: bool,
     has_ended: bool,
@@ -86,10 +93,19 @@ impl Writer {
         self.submit(|queue| drop(queue.saves.insert(group.to_owned(), save)));
     }
 
+    /// A publisher waits for its write, so the next batch does not gather others.
+    pub(super) fn hurry(&self) {
+        let mut queue = lock(&self.0.queue);
+        queue.is_awaited = !queue.saves.is_empty();
+        self.0.has_work.notify_one();
+    }
+
     fn submit(&self, add: impl FnOnce(&mut Queue)) {
         let mut queue = lock(&self.0.queue);
         add(&mut queue);
-        self.0.has_work.notify_one();
+        if !queue.is_gathering() {
+            self.0.has_work.notify_one();
+        }
         // Tokio only knows of work on its blocking pool. One task there makes a shutdown wait for the writes, and keeps the paused
         // clock of a test from running past their deadlines.
         if let Some(runtime) = Handle::try_current()
@@ -151,6 +167,11 @@ impl Shared {
         let mut queue = lock(&self.queue);
         queue.busy_since = None;
         self.is_idle.notify_all();
+        let gathered = self
+            .has_work
+            .wait_timeout_while(queue, GATHERING, |queue| queue.is_gathering());
+        let mut queue = unpoisoned(gathered).0;
+        queue.is_in_burst = false;
         let waited = self
             .has_work
             .wait_timeout_while(queue, limit, |queue| queue.is_empty() && !queue.is_closed);
@@ -165,8 +186,14 @@ impl Shared {
         let Queue {
             saves, last_saved, ..
         } = &mut *queue;
-        let saves = take_turn(saves, last_saved).into_iter();
-        writes.extend(saves.map(|(group, save)| Write::Save(group, Box::new(save))));
+        let saves = take_turn(saves, last_saved);
+        queue.is_in_burst = saves.len() > 1;
+        if queue.saves.is_empty() {
+            queue.is_awaited = false;
+        }
+        for (group, save) in saves {
+            writes.push(Write::Save(group, Box::new(save)));
+        }
         Some((mem::take(&mut queue.calls), writes))
     }
 
@@ -199,6 +226,16 @@ fn take_turn<T>(waiting: &mut BTreeMap<String, T>, last: &mut String) -> Vec<(St
 impl Queue {
     fn is_empty(&self) -> bool {
         self.calls.is_empty() && self.swaps.is_empty() && self.saves.is_empty()
+    }
+
+    /// Only writes of groups for which no publisher waits can gather.
+    fn is_gathering(&self) -> bool {
+        self.is_in_burst
+            && self.saves.len() < MAX_BATCH
+            && self.calls.is_empty()
+            && self.swaps.is_empty()
+            && !self.is_awaited
+            && !self.is_closed
     }
 
     fn busy_for(&self) -> Duration {
@@ -234,6 +271,48 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::archive::{Archive, Secrets};
+    use crate::store::Removal;
+
+    fn save() -> Save {
+        Save {
+            archive: Archive::default(),
+            secrets: Secrets::Omit,
+            removal: Removal::Unused,
+            number: 1,
+            receipt: Arc::default(),
+        }
+    }
+
+    #[test]
+    fn writes_only_gather_in_a_burst_and_while_no_publisher_waits() {
+        // Without a thread, the test takes the batches.
+        let writer = Writer(Arc::default());
+        lock(&writer.0.queue).has_ended = true;
+        let is_gathering = || lock(&writer.0.queue).is_gathering();
+        let take_batch = || writer.0.next_batch(Duration::ZERO).unwrap().1.len();
+        for _ in 0..2 {
+            writer.save("lone", save());
+            assert!(!is_gathering());
+            assert_eq!(take_batch(), 1);
+        }
+
+        writer.save("a", save());
+        writer.save("b", save());
+        assert_eq!(take_batch(), 2);
+        writer.save("c", save());
+        writer.save("d", save());
+        assert!(is_gathering());
+        writer.hurry();
+        assert!(!is_gathering());
+        assert_eq!(take_batch(), 2);
+
+        // A batch without writes ends the burst.
+        assert!(is_gathering());
+        assert_eq!(take_batch(), 0);
+        writer.save("lone", save());
+        assert!(!is_gathering());
+    }
 
     #[test]
     fn each_group_gets_its_turn_although_all_keep_changing() {

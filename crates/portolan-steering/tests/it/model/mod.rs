@@ -3,6 +3,7 @@
 
 mod groups;
 mod judge;
+mod kills;
 mod standbys;
 mod world;
 
