@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use portolan_core::SnapshotWriter;
-use portolan_steering::Steering;
+use portolan_steering::{DecisionStore, MemoryStore, Steering, Until};
+use portolan_testkit::fixture;
 use tokio::time::advance;
 
-use crate::bed::{GROUP, Replica, fleet, model};
+use crate::bed::{GROUP, Replica, fleet, model, run, with};
 
 /// Advances the time by minutes. A `sleep` would run the tasks that wake each second 86,400 times for a day.
 async fn pass_hours(hours: u32) {
@@ -41,4 +42,42 @@ async fn the_time_of_the_last_node_survives_a_restart() {
         assert!(replica.status().is_restored);
         assert_eq!(replica.0.steering().was_used_recently(GROUP), nodes > 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_record_of_a_group_that_no_replica_has_loses_its_keys_after_a_day() {
+    let store = MemoryStore::default();
+    let start = || {
+        Replica::start(
+            Steering::builder()
+                .with_decisions(store.clone())
+                .with_stored_secrets(),
+        )
+    };
+    let has_key = async || {
+        let mut bytes = Vec::new();
+        for (key, _) in store.list("").await.unwrap().1 {
+            bytes.extend(store.get(&key).await.unwrap().unwrap().1);
+        }
+        String::from_utf8_lossy(&bytes).contains("hunter2")
+    };
+    let replica = start();
+    let good = replica.publish(&with(&model("a"), [fixture::secret("s").source("hunter2")]));
+    replica.publish(&model("b"));
+    replica
+        .0
+        .steering()
+        .rollback(GROUP, good, Until::Released)
+        .await
+        .unwrap();
+    drop(replica);
+
+    let replica = start();
+    pass_hours(23).await;
+    assert!(has_key().await);
+    pass_hours(3).await;
+    assert!(!has_key().await);
+    replica.publish(&model("b"));
+    run(&mut [], 1).await;
+    assert_eq!(replica.status().served, good);
 }
