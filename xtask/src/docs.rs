@@ -4,6 +4,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
+use crate::adapters::COMMAND_WITH_ETCD;
 use crate::metadata::Metadata;
 use crate::workspace::{Workspace, succeed};
 
@@ -34,5 +35,8 @@ pub(crate) fn command(workspace: &Workspace, directory: &str) -> Result<Command>
     ]);
     // This enables the features of dev-dependencies, so that cargo reuses the dependencies that it checked for clippy.
     doc.arg("--examples").current_dir(workspace.path(directory));
+    if directory == "." {
+        doc.arg(COMMAND_WITH_ETCD);
+    }
     Ok(doc)
 }

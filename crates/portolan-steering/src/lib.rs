@@ -64,8 +64,6 @@ mod store;
 pub use crate::archive::PastUpdate;
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
-#[doc(hidden)]
-pub use crate::commands::HeldGroup;
 pub use crate::commands::{Steering, SteeringError};
 pub use crate::configuration::{ConfigId, InvalidConfigId};
 pub use crate::decisions::change::Until;
@@ -78,6 +76,8 @@ pub use crate::group::{PlacedNode, Placement, PlannedStep, Reception};
 pub use crate::rollout::plan::{Canary, RolloutPlan, Step};
 pub use crate::settings::Sharing;
 pub use crate::status::event::{Event, EventKind};
+#[doc(hidden)]
+pub use crate::status::hold::HeldGroup;
 pub use crate::status::hold::{Hold, HoldCause};
 pub use crate::status::{
     GroupStatus, PastConfig, QuarantineStatus, RollbackPreview, RollbackStatus, RolloutStatus,

@@ -5,19 +5,7 @@ use portolan_core::Snapshot;
 use super::Steering;
 use crate::archive::PastUpdate;
 use crate::configuration::ConfigId;
-use crate::status::hold::HoldCause;
-
-/// A group with a hold, without the cost of its status.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct HeldGroup {
-    /// The name of the group.
-    pub name: String,
-    /// The causes of its holds.
-    pub causes: Vec<HoldCause>,
-    /// Whether it waits in a shared rollout, or is rolled back by the failure of one.
-    pub is_shared: bool,
-}
+use crate::status::hold::HeldGroup;
 
 impl Steering {
     /// The names of the groups with a snapshot, also of those that remain without nodes.

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Resource, Snapshot, TypeUrl};
 
-pub use self::inspection::HeldGroup;
 use crate::archive::has_inline_secret;
 use crate::configuration::{ConfigId, Target, describe, set_of};
 use crate::decisions::{DecisionChange, Decisions, Until};

@@ -14,6 +14,18 @@ pub struct Hold {
     pub since: SystemTime,
 }
 
+/// A group with a hold, without the cost of its status.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct HeldGroup {
+    /// The name of the group.
+    pub name: String,
+    /// The causes of its holds.
+    pub causes: Vec<HoldCause>,
+    /// Whether it waits in a shared rollout, or is rolled back by the failure of one.
+    pub is_shared: bool,
+}
+
 // The compiler checks none of these steps for a new cause:
 // - Add it to `ALL`, or it has no metrics.
 // - Map it in `DiagnosisKind::of_hold` of `portolan-admin`, or its kind is `Unknown`.
