@@ -9,8 +9,12 @@ use portolan_translator::Follower;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::{Entries, Etcd, EtcdSource, leased_key};
+use crate::leased_key::LeasedKey;
+use crate::{Entries, Etcd, EtcdSource};
 
+/// The Envoys of a replica that hangs need up to 40 s to leave it. Until then, the other pages must report it as unreachable, or a
+/// command would be done although these nodes lack it.
+const LEASE_SECONDS: i64 = 60;
 /// How long a stop waits for the deletion of the key. The lease ends it in any case.
 const LEAVING: Duration = Duration::from_secs(1);
 
@@ -53,14 +57,21 @@ impl SharedPage {
         let _follower = Follower::spawn("replicas", source, move |urls| {
             pages.send_replace(connect(&urls));
         });
-        let key = format!("{}{}", self.prefix, self.name);
+        let key = LeasedKey {
+            key: format!("{}{}", self.prefix, self.name),
+            value: self.url.into_bytes(),
+            lease_seconds: LEASE_SECONDS,
+        };
         tokio::select! {
             _ = signal => {}
-            never = leased_key::maintain(&self.etcd, &key, self.url.as_bytes()) => match never {},
+            never = key.maintain(&self.etcd) => match never {},
         }
         // The other pages would report this replica as unreachable until its lease ends.
         let leave = self.etcd.on_member(|mut member| async move {
-            member.link.request(member.client.delete(key, None)).await
+            member
+                .link
+                .request(member.client.delete(key.key, None))
+                .await
         });
         let _ = timeout(LEAVING, leave).await;
     }

@@ -7,7 +7,10 @@ use portolan_core::LogLimit;
 use portolan_replicas::Replica;
 use serde::{Deserialize, Serialize};
 
-use crate::{Entries, Etcd, leased_key};
+use crate::leased_key::LeasedKey;
+use crate::{Entries, Etcd};
+
+const LEASE_SECONDS: i64 = 10;
 
 /// Contains no changing values, because etcd stores each version until a compaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,8 +65,11 @@ impl Registration {
     }
 
     pub(super) async fn maintain(&self, etcd: &Etcd, prefix: &str) -> Infallible {
-        let key = format!("{prefix}{}", self.name());
-        let value = serde_json::to_vec(self).expect("texts and numbers are valid JSON");
-        leased_key::maintain(etcd, &key, &value).await
+        let key = LeasedKey {
+            key: format!("{prefix}{}", self.name()),
+            value: serde_json::to_vec(self).expect("texts and numbers are valid JSON"),
+            lease_seconds: LEASE_SECONDS,
+        };
+        key.maintain(etcd).await
     }
 }

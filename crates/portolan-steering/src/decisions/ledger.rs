@@ -101,7 +101,9 @@ impl GroupLedger {
             self.written = Some(written);
         }
         // A command of an earlier process may be stored already, or other replicas may have decided otherwise since.
-        let (inherited, decided) = (std::mem::take(&mut self.inherited), base.decided());
+        let inherited = std::mem::take(&mut self.inherited);
+        let decided = base.decided();
+        let stored_model = base.model;
         self.ledger.rebase(base, |pending| {
             let own = pending.split_off(inherited.min(pending.len()));
             pending.retain(|(change, at)| {
@@ -109,6 +111,7 @@ impl GroupLedger {
                     || (decided < Some(*at) && is_recent(*at))
             });
             pending.extend(own);
+            drop_passed_models(pending, stored_model);
         });
         is_lost
     }
@@ -182,6 +185,24 @@ impl GroupLedger {
         }));
         ids
     }
+}
+
+/// After an outage, another replica can be the first to store a model that this one has too. The earlier models of the backlog are then
+/// history. Replaying them would overtake the newer rollout, or take its nodes back.
+fn drop_passed_models(
+    pending: &mut Vec<(DecisionChange, SystemTime)>,
+    stored_model: Option<ConfigId>,
+) {
+    let mut passed = 0;
+    for (position, (change, _)) in pending.iter().enumerate() {
+        match change {
+            DecisionChange::Model(target) if Some(target.id) == stored_model => passed = position,
+            DecisionChange::Model(_) | DecisionChange::Rollout(_, RolloutChange::Report(..)) => {}
+            // A command or a verdict needs the model that it concerns.
+            _ => break,
+        }
+    }
+    pending.drain(..passed);
 }
 
 impl Deref for GroupLedger {

@@ -340,3 +340,31 @@ async fn a_slow_store_is_reported_and_delays_no_endpoints_after_a_start() {
     run(&mut fleet, 20).await;
     assert_eq!(replica.holds(), [HoldCause::Rollback]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_backlog_of_a_replica_does_not_repeat_models_that_the_store_has_passed() {
+    for has_nodes in [false, true] {
+        let remote = Remote::default();
+        let link = remote.with_own_link();
+        let (first, mut nodes) = fleet(in_steps().with_decisions(remote), 6).await;
+        let late = Replica::start(in_steps().with_decisions(link.clone()));
+        late.publish(&model("a"));
+        // Its canaries add reports to the backlog.
+        let mut late_nodes = late.envoys(0..usize::from(has_nodes));
+        run(&mut late_nodes, 1).await;
+        link.set(Link::Fails);
+        for cluster in ["b", "c"] {
+            first.publish(&model(cluster));
+            late.publish(&model(cluster));
+            run(&mut late_nodes, 1).await;
+            run(&mut nodes, 40).await;
+        }
+        assert_eq!(routes(&nodes), "cccccc");
+
+        let events = first.events();
+        link.set(Link::Works);
+        run(&mut nodes, 5).await;
+        assert_eq!(late.status().served, first.status().model);
+        assert_eq!(first.events(), events);
+    }
+}
