@@ -43,7 +43,7 @@ impl Client {
         };
         state.may_lose_claims = false;
         let is_looked_up = view.looks_up(state.url());
-        let claimed = state.delivered.claimed_names();
+        let claimed = state.claims_to_check(set).into_iter();
         let lost = claimed.filter(|name| state.loses_claim(name, set, is_looked_up));
         let examples: Vec<_> = lost.take(MAX_EXAMPLES).cloned().collect();
         if !examples.is_empty() {
@@ -55,6 +55,21 @@ impl Client {
 }
 
 impl TypeState {
+    /// A client that subscribes to the whole set can only lose the claims that the set lacks. A lookup of each claim would be a third
+    /// of the cost of a reconnect.
+    fn claims_to_check<'a>(&'a self, set: &'a ResourceSet) -> Vec<&'a Name> {
+        if !self.subscription.covers_all(set) {
+            return self.delivered.claimed_names().collect();
+        }
+        let mut names = Vec::new();
+        for (name, claim) in self.delivered.unlike(set, &self.subscription) {
+            if claim.is_some() {
+                names.push(name);
+            }
+        }
+        names
+    }
+
     fn loses_claim(&self, name: &Name, set: &ResourceSet, is_looked_up: bool) -> bool {
         let subscription = &self.subscription;
         if subscription.names_name(name) {
