@@ -32,5 +32,7 @@ pub(crate) use self::state::{FleetChange, FleetState};
 pub use self::status::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };
-pub(crate) use self::sync::{STATE as STATE_KEY, Unreadable};
+#[cfg(feature = "disk")]
+pub(crate) use self::sync::STATE as STATE_KEY;
+pub(crate) use self::sync::Unreadable;
 pub(crate) use self::withheld::WithheldChanges;
