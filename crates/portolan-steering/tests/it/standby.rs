@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan_core::well_known::{ROUTE, SECRET};
 use portolan_core::{Snapshot, SnapshotWriter};
 use portolan_steering::EventKind::{RolloutCompleted, RolloutFailed, RolloutStarted, StepPassed};
-use portolan_steering::{HoldCause, RolloutPlan, Steering, Step, Until};
+use portolan_steering::{ConfigId, HoldCause, RolloutPlan, Steering, Step, Until};
 use portolan_testkit::fixture;
 use tempfile::{TempDir, tempdir};
 
@@ -171,6 +171,52 @@ async fn a_stored_rollout_of_any_age_returns_no_node_to_its_base() {
         run_sparing(&mut fleet, 5, &source.repeat(3)).await;
         assert!(replica.status().rollout.is_some());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_reconnect_before_a_changed_first_model_get_it_in_steps() {
+    let directory = tempdir().unwrap();
+    let steering = || in_steps().with_disk(open(directory.path().join("db")));
+    drop(fleet(steering(), 6).await);
+    let mut fleet = nodes_with(&model("a")).await;
+    let replica = Replica::start(steering());
+    replica.0.model_arrived();
+    move_to(&replica, &mut fleet);
+    run(&mut fleet, 1).await;
+
+    // The streams are slow, so the group has read their claims, and publishes again, before one of them loads a snapshot.
+    for _ in 0..20 {
+        replica.publish(&model("b"));
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    run_sparing(&mut fleet, 4, "aaa").await;
+    assert_eq!(routes(&fleet), "bbbaaa");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_does_not_undo_a_rollback_from_before_the_first_model() {
+    let directory = tempdir().unwrap();
+    let steering = || in_steps().with_disk(open(directory.path().join("db")));
+    let earlier = Replica::start(steering());
+    for cluster in ["a", "b", "c"] {
+        earlier.publish(&model(cluster));
+        run(&mut [], 1).await;
+    }
+    drop(earlier);
+    let mut fleet = nodes_with(&model("a")).await;
+    let replica = Replica::start(steering());
+    move_to(&replica, &mut fleet);
+    run(&mut fleet, 1).await;
+
+    let commands = replica.0.steering();
+    let target = ConfigId::of(&model("b"));
+    let rollback = commands.rollback(GROUP, target, Until::Released);
+    rollback.await.unwrap();
+    run(&mut fleet, 1).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+    commands.release(GROUP).await.unwrap();
+    replica.publish(&model("c"));
+    run_sparing(&mut fleet, 4, "bbb").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -55,8 +55,9 @@ impl Arrivals {
         let served = Kept::Config(state.served()?);
         let situation = Situation::of(state);
         let mut has_new_claims = false;
-        // A stored model is no measure for a claim, because it can have any age.
-        if state.is_live() {
+        // A stored model is no measure for a claim, because it can have any age. But a node that gets a binding configuration no longer
+        // has what it claimed, so its claims must not count as new when the first model arrives.
+        if state.is_live() || situation == Situation::Binding {
             has_new_claims = state.streams.get_mut(id)?.claims.identify(&state.archive);
         }
         if situation == Situation::Binding {
@@ -217,7 +218,9 @@ impl Arrivals {
             return;
         }
         let situation = Situation::of(state);
-        if situation == Situation::Binding || is_untried_without_nodes(state) {
+        // A stream counts before its first snapshot too, because its claims are read only once.
+        let is_abandoned = situation == Situation::Untried && state.streams.is_empty();
+        if situation == Situation::Binding || is_abandoned {
             *self = Self::default();
             for stream in state.streams.iter_mut() {
                 stream.kept = None;
