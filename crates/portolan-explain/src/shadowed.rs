@@ -120,7 +120,7 @@ impl ShadowSearch {
                 && let Ok(manager) = EncodedManager::decode(config.value.clone())
                 && let Some(table) = manager.route_config
             {
-                let field = format_args!("filters[{at}].http_connection_manager.route_config");
+                let field = format!("filters[{at}].http_connection_manager.route_config");
                 self.check_table(table, &place.field(field), budget, found);
             }
         }

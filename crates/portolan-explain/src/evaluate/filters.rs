@@ -115,7 +115,7 @@ impl Way<'_> {
         match answer.takes(request, self.budget) {
             Some(false) => false,
             Some(true) if role == Role::Guards => {
-                let reason = format_args!("the health check filter {name} answers");
+                let reason = format!("the health check filter {name} answers");
                 self.end(RequestOutcome::DirectResponse, reason);
                 self.out.status = answer.status;
                 true

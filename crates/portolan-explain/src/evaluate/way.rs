@@ -217,7 +217,7 @@ impl<'a> Way<'a> {
         }
         for name in &listener.unknown_filters {
             self.is_chain_certain &= self.evaluator.is_harmless(name);
-            let reason = format_args!("the evaluator does not model the listener filter {name}");
+            let reason = format!("the evaluator does not model the listener filter {name}");
             self.doubt_filter(name, reason);
         }
         self.budget.spend(listener.chains.len() * 10);
@@ -263,7 +263,7 @@ impl<'a> Way<'a> {
             self.step("connection", names.join(", "), None);
         }
         for name in &content.unknown_filters {
-            let reason = format_args!("the evaluator does not model the network filter {name}");
+            let reason = format!("the evaluator does not model the network filter {name}");
             self.doubt_filter(name, reason);
         }
         match (&content.end, content.is_tls, self.request.is_tls) {
