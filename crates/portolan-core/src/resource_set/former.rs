@@ -8,6 +8,9 @@ use crate::internal::lock;
 const MEMO_SLOTS: usize = 4;
 
 /// The last few mixed sets that were requested, newest first.
+///
+/// Each was built for this list, even if it equals the former set. That set has mixtures too, so a list with the set itself would keep
+/// all earlier versions alive, for example of a route configuration that waits for a new cluster at each change.
 #[derive(Debug, Default)]
 pub(super) struct Mixtures(Vec<Mixture>);
 
@@ -50,14 +53,20 @@ impl ResourceSet {
         if names.is_empty() || self.id() == former.id() {
             return self.clone();
         }
+        let mixed = self.mixture(former, names);
+        if mixed.equals_untimed(former) {
+            return former.clone();
+        }
+        mixed
+    }
+
+    fn mixture(&self, former: &Self, names: &[Name]) -> Self {
         if let Some(known) = self.mixtures().get(former.id(), names) {
             return known;
         }
         // Computed outside the lock, like differences.
         let kept = |name: &Name| (name.clone(), former.held(name).cloned());
         let mixed = self.apply(names.iter().map(kept).collect::<Changes>());
-        let is_former = mixed.same_content(former) && !mixed.is_timed() && !former.is_timed();
-        let mixed = if is_former { former.clone() } else { mixed };
         if mixed.has_many_pending() {
             return mixed;
         }
@@ -65,12 +74,18 @@ impl ResourceSet {
         if let Some(first) = mixtures.get(former.id(), names) {
             return first;
         }
-        // A set that stored itself would never be freed, and neither would two sets that stored each other. A group can return
-        // to an older set, which must therefore not store a newer one.
-        if mixed.id() != self.id() && !(is_former && former.id() > self.id()) {
+        // A set that stored itself would never be freed. A group can return to an older set, such as the empty one, which must not keep
+        // all resources of a newer one alive.
+        let copies_newer_set = former.id() > self.id() && mixed.equals_untimed(former);
+        if mixed.id() != self.id() && !copies_newer_set {
             mixtures.put(former.id(), names, mixed.clone());
         }
         mixed
+    }
+
+    /// Whether one set can replace the other. Their content does not include the TTLs.
+    fn equals_untimed(&self, other: &Self) -> bool {
+        self.same_content(other) && !self.is_timed() && !other.is_timed()
     }
 
     /// Returns this set or a stored result of [`keeping`](Self::keeping) with this version.
@@ -148,6 +163,23 @@ mod tests {
         let weak = std::sync::Arc::downgrade(&first.0);
         drop((first, second));
         assert_eq!(weak.strong_count(), 0);
+    }
+
+    #[test]
+    fn a_set_keeps_no_chain_of_the_sets_that_it_waited_for() {
+        let first = set(&[("routes", b"1")]);
+        let second = set(&[("routes", b"2")]);
+        let third = set(&[("routes", b"3")]);
+        let delayed = names(&["routes"]);
+        assert_eq!(second.keeping(&first, &delayed).id(), first.id());
+        assert_eq!(third.keeping(&second, &delayed).id(), second.id());
+
+        let oldest = std::sync::Arc::downgrade(&first.0);
+        let delayed_version = second.version().clone();
+        drop((first, second));
+        assert_eq!(oldest.strong_count(), 0);
+        // A client that reconnects during the wait reports this version.
+        assert!(third.of_version(delayed_version.as_str()).is_some());
     }
 
     #[test]
