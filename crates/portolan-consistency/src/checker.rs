@@ -13,7 +13,7 @@ use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
 use crate::schema::Rule;
-use crate::soundness::{is_worth_a_proof, keeps_soundness, proves_sound};
+use crate::soundness::{adds_soundly, is_worth_a_proof, keeps_soundness, proves_sound};
 #[cfg(feature = "schema")]
 use crate::struct_references::StructReferences;
 use crate::{Checks, Finding, FindingKind, Policy, Report, Severity};
@@ -98,7 +98,10 @@ impl Checker {
         }
         // A new service changes a sidecar's one route configuration, which has half of its references. The search would leave an
         // index of referrers in this snapshot and in each later one, and the histories keep these snapshots.
-        is_worth_a_proof(changes, next, &self.checks) && proves_sound(next, &self.checks)
+        if !is_worth_a_proof(changes, next, &self.checks) {
+            return false;
+        }
+        adds_soundly(changes, next, &self.checks) || proves_sound(next, &self.checks)
     }
 
     /// Updates the findings about missing and unreferenced resources, duplicate names and cycles.

@@ -4,6 +4,8 @@
 //! have no such finding, and a merge of sorted names shows that at a fraction of the cost. A proof may fail for a sound
 //! snapshot, because the search then decides. It must never succeed for another one.
 
+use std::collections::BTreeSet;
+
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Name, Reference, Resource, ResourceSet, Snapshot, TypeUrl};
 
@@ -61,6 +63,70 @@ pub(crate) fn keeps_soundness(change: &EntryChange, checks: &Checks) -> bool {
     let reader = &*checks.references;
     old.aliases() == new.aliases()
         && old.facts(reader).references() == new.facts(reader).references()
+}
+
+/// Whether a sound snapshot stays sound after changes that only add resources and references, as those for a new service do.
+///
+/// Such changes leave each earlier reference its target, and each earlier resource its referrer. So only the additions need a proof.
+pub(crate) fn adds_soundly(changes: &[EntryChange], next: &Snapshot, checks: &Checks) -> bool {
+    let reader = &*checks.references;
+    let mut new_targets = BTreeSet::new();
+    for change in changes {
+        let Some(resource) = &change.new else {
+            return false;
+        };
+        if !resource.aliases().is_empty() {
+            return false;
+        }
+        let references = resource.facts(reader).references();
+        if change.type_url == CLUSTER && references.iter().any(is_member) {
+            return false;
+        }
+        let former = match &change.old {
+            Some(old) => old.facts(reader).references(),
+            None => &[],
+        };
+        let Some(added) = added_references(former, references) else {
+            return false;
+        };
+        for reference in added {
+            if is_missing(resource.name(), reference, next, checks) {
+                return false;
+            }
+            new_targets.insert((reference.target(), reference.name()));
+        }
+    }
+
+    for change in changes {
+        let needs_referrer = change.old.is_none()
+            && expects_referrers(&change.type_url, next, checks)
+            && !checks.is_external(&change.type_url, &change.name);
+        if needs_referrer && !new_targets.contains(&(&change.type_url, &change.name)) {
+            return false;
+        }
+    }
+    true
+}
+
+/// The references that `new` has in addition to those of `old`. Returns `None` if it lacks one of them, or has them in another order.
+fn added_references<'a>(old: &[Reference], new: &'a [Reference]) -> Option<Vec<&'a Reference>> {
+    let mut unmatched = old.iter().peekable();
+    let mut added = Vec::new();
+    for reference in new {
+        // The paths can differ, because a new virtual host moves the later ones.
+        let is_same_link = |former: &&Reference| {
+            former.target() == reference.target()
+                && former.name() == reference.name()
+                && former.is_on_own_stream() == reference.is_on_own_stream()
+        };
+        if unmatched.next_if(is_same_link).is_none() {
+            added.push(reference);
+        }
+    }
+    if unmatched.peek().is_some() {
+        return None;
+    }
+    Some(added)
 }
 
 /// Whether the changes are so large that a new proof costs no more than a search for their effects.

@@ -180,3 +180,50 @@ fn a_checker_with_proofs_finds_the_same_as_one_that_always_searches() {
         assert!(kinds.contains(&kind), "no history has {kind:?}");
     }
 }
+
+#[test]
+fn sound_additions_leave_nothing_for_the_search_to_find() {
+    let mut runner = TestRunner::deterministic();
+    let histories = (vec(any_edit(), 0..6), vec(any_edit(), 1..4));
+    let mut proofs = 0;
+    for number in 0..HISTORIES {
+        let history = histories.new_tree(&mut runner).unwrap().current();
+        let (earlier, together) = &history;
+        let checks = Arc::new(checks_for(number));
+        let mut before = Snapshot::empty();
+        for edit in earlier {
+            before = apply(edit, &before);
+        }
+        let mut after = before.clone();
+        for edit in together {
+            after = apply(edit, &after);
+        }
+
+        let changes = changes(Some(&before), &after);
+        if proves_sound(&before, &checks) && adds_soundly(&changes, &after, &checks) {
+            proofs += 1;
+            let mut searching = Checker::new(checks);
+            searching.is_proven_sound = false;
+            let report = searching.check(&after);
+            let mut kinds = report.findings().iter().map(Finding::kind);
+            let is_sound = kinds.all(|kind| kind == FindingKind::ServedElsewhere);
+            assert!(is_sound, "{number}: {history:?}: {report:?}");
+        }
+    }
+    assert!(proofs > HISTORIES / 10, "{proofs}");
+}
+
+#[test]
+fn a_reference_that_leaves_its_own_stream_needs_a_target() {
+    let checks = Checks::new(Triples);
+    let with_flavor = |flavor| {
+        let mut snapshot = Snapshot::builder();
+        let cluster = resource((0, 0), vec![0, 1, 0, flavor], &[]);
+        snapshot.insert(cluster).unwrap();
+        snapshot.build()
+    };
+    let (before, after) = (with_flavor(OWN_STREAM), with_flavor(PLAIN));
+    assert!(proves_sound(&before, &checks));
+    let changes = changes(Some(&before), &after);
+    assert!(!adds_soundly(&changes, &after, &checks));
+}

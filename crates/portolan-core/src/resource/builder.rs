@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::entry::Entries;
-use super::{Attributes, Extras, Inner, Resource, Standing};
+use super::{Attributes, Extras, Inner, Resource, Segment, Standing};
 use crate::digest::Digest;
 use crate::{Name, Pool, ResourceError, TypeUrl, Version, xdstp};
 
@@ -17,6 +17,8 @@ pub struct ResourceBuilder {
     pub(super) type_url: TypeUrl,
     pub(super) name: Name,
     pub(super) body: Bytes,
+    /// The body again, if it was joined from the shared parts of a route configuration.
+    pub(super) segments: Option<Arc<[Arc<Segment>]>>,
     pub(super) attributes: Attributes,
 }
 
@@ -206,6 +208,7 @@ impl ResourceBuilder {
             version,
             &self.attributes,
             &self.body,
+            self.segments.clone(),
         )
     }
 

@@ -48,13 +48,14 @@ impl Entries {
         version: &Version,
         attributes: &Attributes,
         body: &[u8],
+        segments: Option<Arc<[Arc<Segment>]>>,
     ) -> Self {
         let head = head(name, version, attributes);
         let (mut entry, sotw_at) = start_entry(type_url, &head, body.len(), body.len());
         let body_at = entry.len();
         entry.extend_from_slice(body);
         Self {
-            bytes: EntryBytes::of_resource(type_url, entry.freeze()),
+            bytes: EntryBytes::of_resource(type_url, entry.freeze(), segments),
             sotw_at,
             body_at,
         }

@@ -33,7 +33,7 @@ pub(crate) struct Routes {
 enum Form {
     Whole {
         bytes: Bytes,
-        /// Set once a check or a store has divided the body.
+        /// Set if the body was joined from them, or once a check or a store has divided it.
         segments: Option<Arc<[Arc<Segment>]>>,
     },
     Segments {
@@ -49,16 +49,18 @@ enum Form {
 struct Joined(Arc<Vec<u8>>);
 
 impl EntryBytes {
-    pub(crate) fn of_resource(type_url: &TypeUrl, bytes: Bytes) -> Self {
+    /// `segments` are those of the body, if the caller has them.
+    pub(crate) fn of_resource(
+        type_url: &TypeUrl,
+        bytes: Bytes,
+        segments: Option<Arc<[Arc<Segment>]>>,
+    ) -> Self {
         if bytes.len() < MIN_SHARING_LEN || *type_url != ROUTE {
             return Self::Whole(bytes);
         }
         Self::Routes(Box::new(Routes {
             len: bytes.len(),
-            form: Mutex::new(Form::Whole {
-                bytes,
-                segments: None,
-            }),
+            form: Mutex::new(Form::Whole { bytes, segments }),
         }))
     }
 

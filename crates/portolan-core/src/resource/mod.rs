@@ -134,7 +134,23 @@ impl Resource {
             type_url,
             name,
             body: body.into(),
+            segments: None,
             attributes,
+        }
+    }
+
+    /// Starts a route configuration whose body consists of these [`segments`](Self::segments), so that nobody has to divide it again.
+    /// The caller vouches that [`split_at_hosts`](crate::internal::split_at_hosts) would give the same ones.
+    #[doc(hidden)]
+    pub fn builder_of_segments(name: Name, segments: Arc<[Arc<Segment>]>) -> ResourceBuilder {
+        let len = segments.iter().map(|segment| segment.bytes().len()).sum();
+        let mut body = Vec::with_capacity(len);
+        for segment in segments.iter() {
+            body.extend_from_slice(segment.bytes());
+        }
+        ResourceBuilder {
+            segments: Some(segments),
+            ..Self::builder(ROUTE, name, body)
         }
     }
 
@@ -275,6 +291,7 @@ impl Resource {
             type_url: inner.type_url.clone(),
             name,
             body: self.body(),
+            segments: None,
             attributes,
         };
         let entries = match self.failure() {
@@ -306,6 +323,7 @@ impl Resource {
             type_url: self.0.type_url.clone(),
             name: self.0.name.clone(),
             body: self.body(),
+            segments: None,
             attributes: self.extras().attributes.clone(),
         };
         builder.on_demand(true).encode()

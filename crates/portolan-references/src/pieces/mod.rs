@@ -105,7 +105,7 @@ pub struct Pieces<'a> {
     rules: Rules,
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
     sockets: OnceCell<sockets::Sockets>,
-    changed_references: OnceCell<units::ChangedReferences>,
+    changed_references: units::ChangedReferences,
     effects: OnceCell<alike::Effects>,
     index: OnceCell<unstored::Index<'a>>,
 }
@@ -120,7 +120,7 @@ impl<'a> Pieces<'a> {
             rules: Rules::BEFORE_SENDING,
             divided: RefCell::default(),
             sockets: OnceCell::new(),
-            changed_references: OnceCell::new(),
+            changed_references: units::ChangedReferences::default(),
             effects: OnceCell::new(),
             index: OnceCell::new(),
         }

@@ -3,13 +3,14 @@
 //! The search goes upwards, so its cost does not depend on the unchanged resources. A reference of the old version is either in
 //! the index of the new one, or a change dropped it.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{NewReference, ResourceSet, TypeUrl};
+use portolan_core::{NewReference, TypeUrl};
 
 use super::paths::{is_backend, leads_on};
-use super::{Piece, Pieces};
+use super::{NEW, OLD, Piece, Pieces};
 
 impl Pieces<'_> {
     /// The connected sets of these changed resources, each sorted, with the unchanged resources above them. Two changes are in
@@ -42,7 +43,7 @@ impl Pieces<'_> {
             sets.find(piece);
         }
         while let Some(piece) = unvisited.pop() {
-            for (parent, _) in self.parents(&piece) {
+            for parent in self.parents(&piece) {
                 if !leads_on(&parent.type_url, &piece.type_url) {
                     continue;
                 }
@@ -80,8 +81,8 @@ impl Pieces<'_> {
         let mut users = BTreeSet::new();
         let mut unvisited = Vec::from_iter(used);
         while let Some(piece) = unvisited.pop() {
-            for (parent, was_user) in self.parents(&piece) {
-                if was_user && users.insert(parent.clone()) {
+            for parent in self.old_parents(&piece) {
+                if users.insert(parent.clone()) {
                     unvisited.push(parent);
                 }
             }
@@ -89,65 +90,84 @@ impl Pieces<'_> {
         users
     }
 
-    /// The resources that refer to one in either version, each with whether its old version depended on it.
-    fn parents(&self, piece: &Piece) -> Vec<(Piece, bool)> {
-        let ChangedReferences { dropped, added } = self
-            .changed_references
-            .get_or_init(|| self.find_changed_references());
-        let mut parents = Vec::new();
-        if !dropped.is_empty() {
-            // The index of the new snapshot lacks these references.
-            for target in self.identifiers(piece) {
-                for parent in dropped.get(&target).into_iter().flatten() {
-                    parents.push((parent.clone(), true));
-                }
-            }
-        }
+    /// The resources that refer to one in either version.
+    fn parents(&self, piece: &Piece) -> Vec<Piece> {
+        let mut parents = self.former_referrers(piece);
+        self.for_each_referrer(piece, |_, referrer, _| parents.push(Piece::of(referrer)));
+        parents
+    }
+
+    /// The resources whose old versions depended on one.
+    fn old_parents(&self, piece: &Piece) -> Vec<Piece> {
+        let mut parents = self.former_referrers(piece);
         self.for_each_referrer(piece, |target, referrer, reference| {
-            let edge = (target.clone(), Piece::of(referrer));
             let is_dependency = piece.type_url != CLUSTER || reference.is_needed();
-            let was_user = is_dependency && !added.contains(&edge);
-            parents.push((edge.1, was_user));
+            if !is_dependency {
+                return;
+            }
+            let edge = (target.clone(), Piece::of(referrer));
+            if !self.added_references().contains(&edge) {
+                parents.push(edge.1);
+            }
         });
         parents
     }
 
-    /// Callers with the same sets share the comparisons.
-    fn find_changed_references(&self) -> ChangedReferences {
-        let mut changed_references = ChangedReferences::default();
-        let none = ResourceSet::empty();
-        let types = self.sides.iter().flat_map(|side| side.sets());
-        for url in BTreeSet::from_iter(types.map(|(url, _)| url)) {
-            let [old, new] = self.sides.map(|side| side.set(url).unwrap_or(&none));
-            let edge = |to: &NewReference| {
-                (
-                    Piece::whole(to.target(), to.name()),
-                    Piece::whole(url, to.referrer()),
-                )
-            };
-            new.for_each_new_reference(old, self.references, |to| {
-                changed_references.added.insert(edge(to));
-            });
-            new.for_each_dropped_reference(old, self.references, |to| {
-                let (target, referrer) = edge(to);
-                changed_references
-                    .dropped
-                    .entry(target)
-                    .or_default()
-                    .push(referrer);
-            });
+    /// The resources that no longer refer to one. The index of the new snapshot lacks them.
+    fn former_referrers(&self, piece: &Piece) -> Vec<Piece> {
+        let dropped = self.dropped_references();
+        let mut referrers = Vec::new();
+        if dropped.is_empty() {
+            return referrers;
         }
-        changed_references
+        for target in self.identifiers(piece) {
+            referrers.extend(dropped.get(&target).into_iter().flatten().cloned());
+        }
+        referrers
+    }
+
+    fn dropped_references(&self) -> &BTreeMap<Piece, Vec<Piece>> {
+        self.changed_references.dropped.get_or_init(|| {
+            let mut dropped = BTreeMap::<_, Vec<_>>::new();
+            for (url, old) in self.sides[OLD].sets() {
+                let new = self.sides[NEW].set(url).cloned().unwrap_or_default();
+                new.for_each_dropped_reference(old, self.references, |reference| {
+                    let (target, referrer) = edge_of(url, reference);
+                    dropped.entry(target).or_default().push(referrer);
+                });
+            }
+            dropped
+        })
+    }
+
+    fn added_references(&self) -> &BTreeSet<(Piece, Piece)> {
+        self.changed_references.added.get_or_init(|| {
+            let mut added = BTreeSet::new();
+            for (url, new) in self.sides[NEW].sets() {
+                let old = self.sides[OLD].set(url).cloned().unwrap_or_default();
+                new.for_each_new_reference(&old, self.references, |reference| {
+                    added.insert(edge_of(url, reference));
+                });
+            }
+            added
+        })
     }
 }
 
-/// The references that differ between the versions.
+/// The references that differ between the versions. Callers with the same sets share the comparisons behind them.
 #[derive(Debug, Default)]
 pub(super) struct ChangedReferences {
     /// The referrers that no longer refer to a resource, by that resource.
-    dropped: BTreeMap<Piece, Vec<Piece>>,
+    dropped: OnceCell<BTreeMap<Piece, Vec<Piece>>>,
     /// Pairs of a resource and a referrer that did not need it before.
-    added: BTreeSet<(Piece, Piece)>,
+    added: OnceCell<BTreeSet<(Piece, Piece)>>,
+}
+
+/// The target of a reference, and its referrer of this type.
+fn edge_of(referrer_type: &TypeUrl, reference: &NewReference) -> (Piece, Piece) {
+    let target = Piece::whole(reference.target(), reference.name());
+    let referrer = Piece::whole(referrer_type, reference.referrer());
+    (target, referrer)
 }
 
 /// Disjoint sets of resources (union-find).

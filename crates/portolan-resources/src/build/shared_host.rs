@@ -2,6 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::internal::protobuf::fields;
+use portolan_core::internal::{Segment, split_at_hosts};
 use portolan_core::{Resource, ResourceBuilder, well_known};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;
@@ -12,10 +13,10 @@ const VIRTUAL_HOSTS: u32 = 2;
 const VIRTUAL_HOSTS_KEY: u8 = ((VIRTUAL_HOSTS as u8) << 3) | 2;
 
 /// A virtual host that is encoded once for many route configurations, see [`route_configuration_from`]. Clones share the bytes.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct SharedVirtualHost {
     /// The host as a field of a route configuration, with its key and its length.
-    field: Arc<[u8]>,
+    field: Arc<Segment>,
 }
 
 impl SharedVirtualHost {
@@ -28,16 +29,25 @@ impl SharedVirtualHost {
         host.encode_length_delimited(&mut field)
             .expect("a vector grows as needed");
         Self {
-            field: field.into(),
+            field: Segment::shared(&field),
         }
     }
 }
+
+impl PartialEq for SharedVirtualHost {
+    fn eq(&self, other: &Self) -> bool {
+        // A process has one segment for the same bytes.
+        Arc::ptr_eq(&self.field, &other.field)
+    }
+}
+
+impl Eq for SharedVirtualHost {}
 
 /// A virtual host can contain credentials, so only its length is written.
 impl fmt::Debug for SharedVirtualHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SharedVirtualHost")
-            .field("len", &self.field.len())
+            .field("len", &self.field.bytes().len())
             .finish()
     }
 }
@@ -48,7 +58,7 @@ impl fmt::Debug for SharedVirtualHost {
 /// host instead of building and encoding a message. The result has the same bytes and version as a [`RouteConfiguration`] with all
 /// these hosts, so clients cannot notice a change from one form to the other.
 ///
-/// The function runs the iterator twice, first to compute the size. Add the result with
+/// The function runs the iterator twice, first to count the hosts. Add the result with
 /// [`SnapshotBuilder::insert`](portolan_core::SnapshotBuilder::insert), which fails if `base` has no name.
 ///
 /// ```
@@ -69,18 +79,24 @@ pub fn route_configuration_from<'a>(
     base: &RouteConfiguration,
     shared_hosts: impl IntoIterator<Item = &'a SharedVirtualHost, IntoIter: Clone>,
 ) -> ResourceBuilder {
+    let encoded_base = base.encode_to_vec();
     let shared_hosts = shared_hosts.into_iter();
-    let shared_len: usize = shared_hosts.clone().map(|host| host.field.len()).sum();
-    let mut body = Vec::with_capacity(base.encoded_len() + shared_len);
-    base.encode(&mut body).expect("a vector grows as needed");
-    let hosts_end = end_of_hosts(&body);
-    let later_fields_len = body.len() - hosts_end;
-    for host in shared_hosts {
-        body.extend_from_slice(&host.field);
+    let shared_count = shared_hosts.clone().count();
+    if shared_count == 0 {
+        // Without a host between them, the name and the later fields can be one segment.
+        return Resource::builder(well_known::ROUTE, &base.name, encoded_base);
     }
-    // Any order of fields is valid, but the version is a hash of the bytes. So the later fields move behind the shared hosts.
-    body[hosts_end..].rotate_left(later_fields_len);
-    Resource::builder(well_known::ROUTE, &base.name, body)
+
+    // Any order of fields is valid, but the version is a hash of the bytes. So the later fields follow the shared hosts.
+    let (name_and_hosts, later_fields) = encoded_base.split_at(end_of_hosts(&encoded_base));
+    let own_segments = split_at_hosts(name_and_hosts);
+    let mut segments = Vec::with_capacity(own_segments.len() + shared_count + 1);
+    segments.extend(own_segments.into_iter().map(Segment::shared));
+    segments.extend(shared_hosts.map(|host| Arc::clone(&host.field)));
+    if !later_fields.is_empty() {
+        segments.push(Segment::shared(later_fields));
+    }
+    Resource::builder_of_segments(base.name.as_str().into(), segments.into())
 }
 
 /// The offset behind the name and the virtual hosts of an encoded route configuration. prost writes fields in the order of their numbers.
@@ -160,7 +176,22 @@ mod tests {
             prop_assert_eq!(joined.type_url(), whole.type_url());
             prop_assert_eq!(joined.name(), whole.name());
             prop_assert_eq!(joined.version(), whole.version());
+
+            // The disk store and the checks work on the segments, and the whole message computes its own.
+            let [joined, whole] = [&joined, &whole].map(|routes| {
+                let segments = routes.segments()?;
+                Some(Vec::from_iter(segments.iter().map(|segment| segment.bytes().to_vec())))
+            });
+            prop_assert_eq!(joined, whole);
         }
+    }
+
+    #[test]
+    fn hosts_are_equal_if_their_messages_are() {
+        let [first, same, other] = ["a", "a", "b"]
+            .map(|name| SharedVirtualHost::new(&build::virtual_host(name, [name], [])));
+        assert_eq!(first, same);
+        assert_ne!(first, other);
     }
 
     #[test]

@@ -203,7 +203,9 @@ impl Inclusion {
 
     /// The inclusions that this one includes or whose values it reads, in its present run or in its kept run.
     pub(crate) fn used(&self) -> Vec<InstanceId> {
-        self.visits().iter().map(|visit| visit.part.id()).collect()
+        let mut used = Vec::new();
+        self.for_each_use(|part, _| used.push(part.id()));
+        used
     }
 
     fn is_at_or_below_failure(&self) -> bool {
@@ -222,9 +224,34 @@ impl Inclusion {
         }
     }
 
-    /// The uses of its kept run and of its present run. The first call comes last, because the visits form a stack.
-    fn visits(&self) -> Vec<Visit> {
+    /// A visit for each use of the parts that `is_wanted` selects.
+    fn visits(&self, is_wanted: impl Fn(InstanceId) -> bool) -> Vec<Visit> {
         let mut visits = Vec::new();
+        self.for_each_use(|part, reach| {
+            if is_wanted(part.id()) {
+                visits.push(Visit {
+                    part: Arc::clone(part),
+                    user: Some(self.id()),
+                    reach,
+                });
+            }
+        });
+        visits
+    }
+
+    /// Unites the uses of each part, because a function can use a part several times.
+    fn reach_by_part(&self) -> Map<InstanceId, Reach> {
+        let mut by_part = Map::<_, Reach>::default();
+        by_part.reserve(self.run.uses.len());
+        self.for_each_use(|part, reach| {
+            let united = by_part.entry(part.id()).or_default();
+            *united = *united | reach;
+        });
+        by_part
+    }
+
+    /// The uses of its kept run and of its present run. The first call of a run comes last, because visits form a stack.
+    fn for_each_use(&self, mut found: impl FnMut(&Arc<Instance>, Reach)) {
         for run in self.kept_run.iter().chain([&self.run]) {
             let has_resources = self.reach.is_included && run.error().is_none();
             for used in run.uses.iter().rev() {
@@ -239,19 +266,15 @@ impl Inclusion {
                 } else {
                     Types::default()
                 };
-                visits.push(Visit {
-                    part: Arc::clone(&used.part),
-                    user: Some(self.id()),
-                    reach: Reach {
-                        is_included,
-                        consumers,
-                        is_read,
-                        is_below_failure: is_included && self.is_at_or_below_failure(),
-                    },
-                });
+                let reach = Reach {
+                    is_included,
+                    consumers,
+                    is_read,
+                    is_below_failure: is_included && self.is_at_or_below_failure(),
+                };
+                found(&used.part, reach);
             }
         }
-        visits
     }
 }
 
@@ -364,11 +387,11 @@ impl Update<'_> {
                 self.queue.insert((reader.order, reader.id()));
             }
         }
-        let old_uses = reach_by_part(&inclusion.visits());
+        let old_uses = inclusion.reach_by_part();
         self.replace_run(id, run);
-        let mut visits = self.inclusion(id).visits();
-        let new_uses = reach_by_part(&visits);
-        visits.retain(|visit| old_uses.get(&visit.part.id()) != new_uses.get(&visit.part.id()));
+        let inclusion = &self.inclusions.all[&id];
+        let new_uses = inclusion.reach_by_part();
+        let mut visits = inclusion.visits(|part| old_uses.get(&part) != new_uses.get(&part));
 
         // A visit can only add to a reach. So a weaker use counts as lost too, such as `include` in place of `include_value`.
         let mut lost = Vec::new();
@@ -483,7 +506,7 @@ impl Update<'_> {
             if inclusion.kept_run.is_none() && inclusion.is_at_or_below_failure() {
                 inclusion.kept_run = published_run;
             }
-            ahead.extend(inclusion.visits());
+            ahead.extend(inclusion.visits(|_| true));
         }
         Ok(())
     }
@@ -508,14 +531,4 @@ impl Update<'_> {
         let inclusion = self.inclusions.all.get_mut(&part);
         inclusion.expect("each part that an inclusion uses is an inclusion")
     }
-}
-
-/// Unites the visits of each part, because a function can use a part several times.
-fn reach_by_part(visits: &[Visit]) -> Map<InstanceId, Reach> {
-    let mut by_part = Map::<_, Reach>::default();
-    for visit in visits {
-        let reach = by_part.entry(visit.part.id()).or_default();
-        *reach = *reach | visit.reach;
-    }
-    by_part
 }
