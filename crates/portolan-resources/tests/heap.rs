@@ -47,13 +47,18 @@ fn repeated_references_to_a_cluster_are_stored_once() {
 }
 
 #[test]
-fn a_route_configuration_from_shared_hosts_allocates_only_its_body_and_its_name() {
+fn a_route_configuration_allocates_nothing_for_each_shared_host() {
     let host = build::virtual_host("api", ["api"], [build::prefix_route("/", "api")]);
-    let hosts = vec![build::SharedVirtualHost::new(&host); 100];
+    let hosts = vec![build::SharedVirtualHost::new(&host); 1000];
     let mut base = build::route_configuration("outbound", [host]);
     base.ignore_port_in_host_matching = true;
-    let info = allocation_counter::measure(|| {
-        drop(build::route_configuration_from(&base, &hosts));
+    // The fields of the base are shared too, and only their first user allocates them.
+    let _first_user = build::route_configuration_from(&base, &hosts);
+    let [with_one, with_all] = [&hosts[..1], &hosts].map(|hosts| {
+        let info = allocation_counter::measure(|| {
+            drop(build::route_configuration_from(&base, hosts));
+        });
+        info.count_total
     });
-    assert!(info.count_total <= 2, "{info:?}");
+    assert_eq!(with_all, with_one);
 }
