@@ -17,7 +17,7 @@ pub struct ResourceBuilder {
     pub(super) type_url: TypeUrl,
     pub(super) name: Name,
     pub(super) body: Bytes,
-    /// The body again, if it was joined from the shared parts of a route configuration.
+    /// The segments of `body`, if a route configuration was joined from shared virtual hosts.
     pub(super) segments: Option<Arc<[Arc<Segment>]>>,
     pub(super) attributes: Attributes,
 }

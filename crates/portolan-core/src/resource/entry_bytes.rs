@@ -33,7 +33,7 @@ pub(crate) struct Routes {
 enum Form {
     Whole {
         bytes: Bytes,
-        /// Set if the body was joined from them, or once a check or a store has divided it.
+        /// Set if the body was joined from segments, or once a check or a store has divided it.
         segments: Option<Arc<[Arc<Segment>]>>,
     },
     Segments {

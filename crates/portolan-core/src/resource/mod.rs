@@ -139,8 +139,8 @@ impl Resource {
         }
     }
 
-    /// Starts a route configuration whose body consists of these [`segments`](Self::segments), so that nobody has to divide it again.
-    /// The caller vouches that [`split_at_hosts`](crate::internal::split_at_hosts) would give the same ones.
+    /// Starts a route configuration whose body consists of these [`segments`](Self::segments), which the resource keeps.
+    /// The segments must equal the result of [`split_at_hosts`](crate::internal::split_at_hosts) for that body.
     #[doc(hidden)]
     pub fn builder_of_segments(name: Name, segments: Arc<[Arc<Segment>]>) -> ResourceBuilder {
         let len = segments.iter().map(|segment| segment.bytes().len()).sum();

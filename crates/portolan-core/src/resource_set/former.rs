@@ -9,8 +9,8 @@ const MEMO_SLOTS: usize = 4;
 
 /// The last few mixed sets that were requested, newest first.
 ///
-/// Each was built for this list, even if it equals the former set. That set has mixtures too, so a list with the set itself would keep
-/// all earlier versions alive, for example of a route configuration that waits for a new cluster at each change.
+/// The list never stores the former set itself, only an equal copy. The former set has a list too, so the lists would form a chain
+/// that keeps all earlier versions alive. Each route change that waits for a new cluster would add a link.
 #[derive(Debug, Default)]
 pub(super) struct Mixtures(Vec<Mixture>);
 
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_keeps_no_chain_of_the_sets_that_it_waited_for() {
+    fn earlier_versions_of_a_delayed_set_are_freed() {
         let first = set(&[("routes", b"1")]);
         let second = set(&[("routes", b"2")]);
         let third = set(&[("routes", b"3")]);
