@@ -1,6 +1,6 @@
 //! Reads the rows around the damaged pages of a file.
 
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Statement};
 
 use super::check::is_damage;
@@ -82,7 +82,9 @@ fn copy_rows(
         scan.last_row = Some(row.get(0)?);
         let values = [row.get_ref(1)?, row.get_ref(2)?, row.get_ref(3)?];
         if values.iter().all(is_readable) {
-            insert.execute(values.map(ToSqlOutput::Borrowed))?;
+            // The supported versions of rusqlite have no common way to bind a borrowed value.
+            let owned: [Value; 3] = [row.get(1)?, row.get(2)?, row.get(3)?];
+            insert.execute(owned)?;
         }
     }
 }
