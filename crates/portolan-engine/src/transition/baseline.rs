@@ -136,65 +136,80 @@ impl Earlier {
         }
     }
 
-    /// The NACKed resources that are the only change of their unit which reached the client, and whose previous version has
-    /// the same clusters in the newest publication.
+    /// The NACKed resources with which the client still has the baseline of their unit, and can keep it under the newest backends.
     fn intact(&self, cx: &Context<'_>, permitted: &Snapshot) -> BTreeSet<Key> {
-        let mut intact = BTreeSet::new();
-        let Some(replaced) = self.replaced_backends(cx, permitted) else {
-            return intact;
+        let Some(outdated) = self.with_replaced_backends(cx, permitted) else {
+            return BTreeSet::new();
         };
+        let mut intact = self.only_changes_of_their_units(cx, permitted);
+        intact.retain(|key| !outdated.contains(key));
+        intact
+    }
 
+    /// The NACKed resources that are the only change of their unit which reached the client.
+    fn only_changes_of_their_units(&self, cx: &Context<'_>, permitted: &Snapshot) -> BTreeSet<Key> {
         // These are the units of the NACKed change, from the baseline to the permitted snapshot, and not those of its repair.
         let cx = &Context {
             target: permitted,
             types: cx.types.clone(),
             ..*cx
         };
-        let mut changes = Vec::new();
-        for client in cx.referrers() {
-            if let Some(set) = self.snapshot.set(client.url()) {
-                changes.extend(TypeChange::new(cx, client.url(), set.clone()));
-            }
-        }
+        let changes = self.changes_of_referrers(cx);
         let old = snapshot_before(cx, &changes);
         let pieces = Pieces::new(&old, permitted, cx.config.references());
-        let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
-        // The repair is a third version, which this comparison does not see.
-        replaced.mark(cx, &pieces, &old, Affected::All, &mut units);
 
-        for unit in &units {
+        let mut found = BTreeSet::new();
+        for unit in divide(cx, &pieces, &changes, Knowledge::Complete, false) {
             let [nacked] = unit.nacked.as_slice() else {
                 continue;
             };
             let took_other_change = unit
                 .keys()
                 .any(|key| key != nacked && is_subscribed(&changes, key));
-            if !took_other_change && unit.obstacle.is_none() && !self.changed_again.contains(nacked)
-            {
-                intact.insert(nacked.clone());
+            if !took_other_change && !self.changed_again.contains(nacked) {
+                found.insert(nacked.clone());
             }
         }
-        intact
+        found
     }
 
-    /// The backends that differ between the baseline and the newest publication, or `None` if the client's clusters are unknown.
-    fn replaced_backends(
+    /// The NACKed resources whose baseline would combine with the newest backends into something that was never published. `None` if
+    /// the client's clusters are unknown.
+    ///
+    /// This compares the baseline with the newest publication, as if those between them had not existed.
+    fn with_replaced_backends(
         &self,
         cx: &Context<'_>,
         permitted: &Snapshot,
-    ) -> Option<ReplacedBackends> {
+    ) -> Option<BTreeSet<Key>> {
         let clusters = TypeChange::of_requested(cx, cx.clusters()?, Some(permitted))?;
+        let old_clusters = self.snapshot.set(cx.cluster_type.url())?;
         let endpoints = match self.snapshot.set(cx.endpoint_type) {
             Some(old_endpoints) => TypeChange::new(cx, cx.endpoint_type, old_endpoints.clone()),
             None => None,
         };
-        let old_clusters = self.snapshot.set(cx.cluster_type.url())?;
-        Some(ReplacedBackends::find(
-            cx,
-            &clusters,
-            old_clusters,
-            endpoints.as_ref(),
-        ))
+        let replaced = ReplacedBackends::find(cx, &clusters, old_clusters, endpoints.as_ref());
+
+        let changes = self.changes_of_referrers(cx);
+        let old = snapshot_before(cx, changes.iter().chain(&endpoints))
+            .with_sets([(clusters.url().clone(), old_clusters.clone())]);
+        let pieces = Pieces::new(&old, cx.target, cx.config.references());
+        let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
+        replaced.mark(cx, &pieces, &old, Affected::Differing, &mut units);
+
+        let marked = units.into_iter().filter(|unit| unit.obstacle.is_some());
+        Some(marked.flat_map(|unit| unit.nacked).collect())
+    }
+
+    /// The changes of the requested referrers from the baseline to the target of `cx`.
+    fn changes_of_referrers<'a>(&self, cx: &Context<'a>) -> Vec<TypeChange<'a>> {
+        let mut changes = Vec::new();
+        for client in cx.referrers() {
+            if let Some(set) = self.snapshot.set(client.url()) {
+                changes.extend(TypeChange::new(cx, client.url(), set.clone()));
+            }
+        }
+        changes
     }
 }
 

@@ -103,6 +103,42 @@ fn a_repair_does_not_wait_if_the_cluster_of_the_previous_version_was_replaced() 
     }
 }
 
+/// On a shared listener, some other service replaces its pods at almost any time.
+#[test]
+fn a_repair_waits_although_another_service_of_the_listener_replaced_its_pods() {
+    for kind in EnvoyMux::ALL {
+        let mut first = routed_to("a");
+        first[2] = fixture::listener("l", "r").uses_routes("neighbour");
+        first.extend([
+            fixture::cluster("busy"),
+            fixture::endpoints("busy", "1"),
+            fixture::route("neighbour", ["busy"]),
+        ]);
+        let (source, mut pair) = serving(kind, first);
+        for change in [bad_route(1), fixture::endpoints("busy", "2")] {
+            source.put([change]);
+            pair.advance(secs(1));
+        }
+        source.put(repair());
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=a", "{}", pair.transcript());
+        source.put([fixture::endpoints("late", "1")]);
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=late", "{}", pair.transcript());
+        expect_no_faults(&pair);
+    }
+}
+
+#[test]
+fn a_repair_does_not_wait_if_it_changes_the_routes_of_a_backend_that_was_replaced_earlier() {
+    for kind in EnvoyMux::ALL {
+        assert!(!waits_after(
+            kind,
+            &[&[bad_route(1)], &[fixture::endpoints("a", "2")]]
+        ));
+    }
+}
+
 /// The NACK of the other listener keeps the baseline from before the route moved to `s`.
 #[test]
 fn a_repair_does_not_wait_if_the_client_has_a_later_version_than_the_baseline() {
