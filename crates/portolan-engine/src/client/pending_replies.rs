@@ -13,6 +13,8 @@ pub(crate) struct PendingReplies {
     wildcard: bool,
     /// Whether a TTL must be extended, for a type whose responses hold every subscribed resource.
     refresh: bool,
+    /// Whether each subscribed name counts as a [`ReplyReason::Resend`], unless the client NACKed it. `names` does not list them.
+    resends_all: bool,
     names: BTreeMap<Name, ReplyReason>,
     /// Total length of `names`.
     bytes: usize,
@@ -51,7 +53,8 @@ pub(crate) enum ReplyReason {
 
 impl PendingReplies {
     pub(crate) fn is_empty(&self) -> bool {
-        self.initial.is_none() && !self.wildcard && !self.refresh && self.names.is_empty()
+        let concerns_all = self.wildcard || self.refresh || self.resends_all;
+        self.initial.is_none() && !concerns_all && self.names.is_empty()
     }
 
     pub(crate) fn clear(&mut self) {
@@ -116,6 +119,14 @@ impl PendingReplies {
         self.refresh = refresh;
     }
 
+    pub(crate) fn resends_all(&self) -> bool {
+        self.resends_all
+    }
+
+    pub(crate) fn set_resends_all(&mut self) {
+        self.resends_all = true;
+    }
+
     pub(crate) fn names(&self) -> &BTreeMap<Name, ReplyReason> {
         &self.names
     }
@@ -143,20 +154,6 @@ impl PendingReplies {
             }
             Entry::Occupied(_) => {}
         }
-    }
-
-    /// Adds each name as a [`ReplyReason::Resend`]. Sorted names need no search, unless other names are pending.
-    pub(crate) fn add_resends<'a>(&mut self, names: impl Iterator<Item = &'a Name>) {
-        if !self.names.is_empty() {
-            for name in names {
-                self.add(name.clone(), ReplyReason::Resend);
-            }
-            return;
-        }
-        self.names = names
-            .map(|name| (name.clone(), ReplyReason::Resend))
-            .collect();
-        self.bytes = self.names.keys().map(|name| name.len()).sum();
     }
 
     pub(crate) fn remove(&mut self, name: &Name) {
@@ -210,25 +207,5 @@ mod tests {
         replies.add("a".into(), ReplyReason::Subscribed);
         replies.add("a".into(), ReplyReason::Resend);
         assert!(replies.is_subscribed("a"));
-    }
-
-    #[test]
-    fn adding_resends_together_equals_adding_each() {
-        let names = ["a", "bc", "def"].map(Name::from);
-        for earlier in [None, Some("bc"), Some("x")] {
-            let [mut together, mut singly] = [(); 2].map(|()| {
-                let mut replies = PendingReplies::default();
-                if let Some(name) = earlier {
-                    replies.add(name.into(), ReplyReason::Subscribed);
-                }
-                replies
-            });
-            together.add_resends(names.iter());
-            for name in &names {
-                singly.add(name.clone(), ReplyReason::Resend);
-            }
-            assert_eq!(together.names(), singly.names());
-            assert_eq!(together.bytes(), singly.bytes());
-        }
     }
 }

@@ -103,6 +103,16 @@ impl TypeState {
         }
     }
 
+    /// Whether a reply is pending for this very name, and not just for the wildcard or the first request.
+    pub(crate) fn has_reply_for(&self, name: &Name) -> bool {
+        if self.replies.names().contains_key(name) {
+            return true;
+        }
+        self.replies.resends_all()
+            && self.subscription.names().contains(name)
+            && !self.nacked.contains(name)
+    }
+
     /// Whether the client NACKed a resource of the set that it is still subscribed to.
     pub(crate) fn has_nacked(&self, set: &ResourceSet) -> bool {
         let is_subscribed =
@@ -191,9 +201,7 @@ impl ClientState for TypeState {
         let skips = self.resource_type.on_invalid() == OnInvalid::Skip;
         if self.nacked.contains(name) && (!skips || self.nacked.unreplaced.contains(name)) {
             Status::Nacked
-        } else if !self.delivered.holds_name(name, &self.subscription)
-            || self.replies.names().contains_key(name)
-        {
+        } else if !self.delivered.holds_name(name, &self.subscription) || self.has_reply_for(name) {
             Status::Unsent
         } else if self.in_flight.awaits_name(name, through) {
             Status::InFlight

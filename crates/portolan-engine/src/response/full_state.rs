@@ -19,7 +19,7 @@ pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &Context<'_
         return Outcome::new(None, !has_changed, &changes);
     }
     let is_first = replies.wildcard() || replies.is_initial();
-    let is_requested = |name: &Name| replies.names().contains_key(name);
+    let is_requested = |name: &Name| state.has_reply_for(name);
     let is_change = !is_first && sends_changes && !changes.names().all(is_requested);
     let resources = state.subscription.select(set);
     let reason = if is_change {

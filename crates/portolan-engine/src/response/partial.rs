@@ -89,15 +89,13 @@ fn resends_exactly(state: &TypeState, set: &ResourceSet) -> bool {
     if !has_all || set.is_empty() || replies.is_initial() || !state.nacked.is_empty() {
         return false;
     }
-    if replies.wildcard() {
-        return state.subscription.is_pure_wildcard() && replies.names().is_empty();
-    }
-    if replies.names().len() != set.len() {
+    if !replies.names().is_empty() {
         return false;
     }
-    let mut pairs = replies.names().iter().zip(set.iter());
-    pairs
-        .all(|((name, reason), resource)| *reason == ReplyReason::Resend && name == resource.name())
+    if replies.wildcard() {
+        return state.subscription.is_pure_wildcard();
+    }
+    replies.resends_all() && state.subscription.names().is_all_of(set)
 }
 
 /// Nothing but changes: all streams with the same state share their encoding.
@@ -190,15 +188,17 @@ impl<'a> Draft<'a> {
                 self.add_subscribed(name, is_full);
             }
         }
+        if replies.resends_all() {
+            // A NACKed resource would make the client skip the rest of the response.
+            let names = subscription.names().iter();
+            for name in names.filter(|name| !state.nacked.contains(name)) {
+                self.add_resent(name);
+            }
+        }
         for (name, reason) in replies.names() {
             match reason {
                 ReplyReason::Subscribed => self.add_subscribed(name, true),
-                ReplyReason::Resend => {
-                    let found = subscription.resolve(set, name);
-                    found
-                        .filter(|entry| entry.failure().is_none())
-                        .for_each(|r| self.add(r));
-                }
+                ReplyReason::Resend => self.add_resent(name),
                 ReplyReason::NackRetry => {
                     let found = subscription.resolve(set, name);
                     found
@@ -215,6 +215,14 @@ impl<'a> Draft<'a> {
         }
         self.removed
             .extend(self.context.placeholders.iter().cloned());
+    }
+
+    fn add_resent(&mut self, name: &'a Name) {
+        for entry in self.state.subscription.resolve(self.set, name) {
+            if entry.failure().is_none() {
+                self.add(entry);
+            }
+        }
     }
 
     /// Adds the resources that match a subscribed name, or reports that there are none.
@@ -362,10 +370,20 @@ mod tests {
         ResourceSet::new(resources).unwrap()
     }
 
+    fn resend_each(state: &mut TypeState) {
+        let mut names = Vec::from_iter(state.subscription.names().iter().cloned());
+        names.retain(|name| !state.nacked.contains(name));
+        names.extend(state.subscription.is_wildcard().then(|| "*".into()));
+        for name in &names {
+            state.resend(name);
+        }
+    }
+
     /// A client with a re-send of everything, and with a few of the circumstances that call for another response.
     fn client_of(
         set: &ResourceSet,
         config: &SessionConfig,
+        resend: impl FnOnce(&mut TypeState),
         random: &mut fastrand::Rng,
     ) -> TypeState {
         let variant = [Variant::Sotw, Variant::Delta][random.usize(..2)];
@@ -398,10 +416,13 @@ mod tests {
                 .replies
                 .start(InitialReply::Full { resumes: false }, false);
         }
-        for name in &names {
-            state.resend(name);
-        }
         if happens() {
+            let nacked = ResponseNames::Names(vec![name.clone()]);
+            state.nacked.batches.add(nacked);
+        }
+        resend(&mut state);
+        if happens() {
+            state.subscription.names_mut().remove(&name);
             state.replies.remove(&name);
         }
         if happens() {
@@ -409,9 +430,6 @@ mod tests {
         }
         if happens() {
             state.delivered.remove(&name);
-        }
-        if happens() {
-            state.nacked.batches.add(ResponseNames::Names(vec![name]));
         }
         state
     }
@@ -444,7 +462,12 @@ mod tests {
         for seed in 0..500 {
             let mut random = fastrand::Rng::with_seed(seed);
             let set = assignments(&mut random);
-            let state = client_of(&set, &config, &mut random);
+            let listed = client_of(&set, &config, resend_each, &mut random.clone());
+            let state = client_of(&set, &config, |state| _ = state.resend_all(), &mut random);
+            for name in ["e7", "e8", "e9", "missing"].map(Name::from) {
+                let has_reply = listed.has_reply_for(&name);
+                assert_eq!(state.has_reply_for(&name), has_reply, "seed {seed}");
+            }
             let context = Context {
                 config: &config,
                 snapshot: &Snapshot::empty(),
@@ -455,7 +478,7 @@ mod tests {
             whole_sets += usize::from(resends_exactly(&state, &set));
             assert_eq!(
                 describe(&compose(&state, &set, &context)),
-                describe(&compose_by_name(&state, &set, &context)),
+                describe(&compose_by_name(&listed, &set, &context)),
                 "seed {seed}"
             );
         }

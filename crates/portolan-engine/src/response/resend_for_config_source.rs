@@ -15,7 +15,7 @@ impl TypeState {
     /// Whether the client has the resource, and does not wait for it again.
     fn was_sent(&self, name: &Name) -> bool {
         !self.replies.is_initial()
-            && !self.replies.names().contains_key(name)
+            && !self.has_reply_for(name)
             && self.subscription.covers_name(name)
             && self.delivered.holds_name(name, &self.subscription)
     }

@@ -44,12 +44,11 @@ impl Client {
 }
 
 impl TypeState {
-    fn resend_all(&mut self) -> usize {
+    pub(super) fn resend_all(&mut self) -> usize {
         self.is_resumed = false;
-        // A NACKed resource would make the client skip the rest of the response.
-        let names = self.subscription.names().iter();
-        let names = names.filter(|name| !self.nacked.contains(name));
-        self.replies.add_resends(names);
+        if !self.subscription.names().is_empty() {
+            self.replies.set_resends_all();
+        }
         if self.subscription.is_wildcard() {
             self.resend(&Name::from("*"));
         }
