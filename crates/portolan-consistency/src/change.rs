@@ -58,6 +58,7 @@ pub(crate) fn changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<EntryCha
         };
         if old.entries_len() == 0 {
             // `diff_from` would cache a difference that is as large as the set.
+            changes.reserve(new.entries_len());
             changes.extend(new.entries().map(|entry| EntryChange {
                 type_url: url.clone(),
                 name: entry.name().clone(),

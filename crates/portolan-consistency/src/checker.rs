@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use portolan_core::internal::BodyCheck;
 use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Name, Reference, Resource, Snapshot, Strength, TypeUrl};
 use portolan_references::inner_name;
@@ -120,7 +121,7 @@ impl Checker {
     /// Runs the checks that need no other resource.
     fn check_resource(&mut self, resource: &Resource) {
         let facts = resource.facts(&*self.checks.references).references();
-        if let Some(inner) = inner_name(resource).filter(|inner| is_other(inner, resource.name())) {
+        if let Some(inner) = BodyCheck::OwnName.fault_of(resource, || other_name(resource)) {
             let says = "the name in its body differs, and SotW clients use that one";
             let key = key(resource, FindingKind::InnerName, &inner);
             self.put(key, Severity::Error, "", says);
@@ -551,8 +552,9 @@ fn missing_key(type_url: &TypeUrl, name: &Name, reference: &Reference) -> Findin
     }
 }
 
-fn is_other(inner: &str, name: &Name) -> bool {
-    Name::canonical(inner) != name.as_str()
+/// The name in the body, if it differs from that of the resource.
+fn other_name(resource: &Resource) -> Option<String> {
+    inner_name(resource).filter(|inner| Name::canonical(inner) != resource.name().as_str())
 }
 
 fn list(names: &[Name]) -> String {

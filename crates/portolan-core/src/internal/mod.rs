@@ -19,7 +19,7 @@ pub use pkcs12::has_pkcs12;
 pub use reported_versions::ReportedVersions;
 
 pub use crate::references::{FoundReference, ReferenceCollector, WrittenPath};
-pub use crate::resource::Segment;
+pub use crate::resource::{BodyCheck, Segment};
 
 /// A hasher for maps that is faster than that of the standard library. It has a random seed too.
 pub type FastHasher = foldhash::fast::RandomState;

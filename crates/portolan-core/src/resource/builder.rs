@@ -1,5 +1,5 @@
 use std::fmt;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU8, AtomicU32};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -190,6 +190,7 @@ impl ResourceBuilder {
         Resource(Arc::new(Inner {
             type_url: self.type_url,
             valid_for: AtomicU32::new(0),
+            passed: AtomicU8::new(0),
             name: self.name,
             version,
             identity,

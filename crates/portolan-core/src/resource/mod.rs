@@ -1,5 +1,6 @@
 //! One resource, its construction and its encoding.
 
+mod body_check;
 mod builder;
 mod entry;
 mod entry_bytes;
@@ -8,12 +9,13 @@ mod segment;
 mod tests;
 
 use std::fmt;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::body_check::BodyCheck;
 pub use self::builder::ResourceBuilder;
 pub(crate) use self::entry::Entries;
 pub(crate) use self::entry::put_name;
@@ -54,6 +56,8 @@ pub(crate) struct Inner {
     extras: Option<Box<Extras>>,
     /// The last validator that found no fault in the resource, or 0.
     valid_for: AtomicU32,
+    /// One bit for each [`BodyCheck`] that the resource has passed.
+    passed: AtomicU8,
     entries: Entries,
     name: Name,
     type_url: TypeUrl,
@@ -301,6 +305,7 @@ impl Resource {
         Some(Self(Arc::new(Inner {
             type_url: builder.type_url,
             valid_for: AtomicU32::new(0),
+            passed: AtomicU8::new(0),
             name: builder.name,
             version: inner.version.clone(),
             identity: inner.identity,

@@ -1,6 +1,6 @@
 //! Detects bodies that are not valid protobuf messages.
 
-use portolan_core::internal::protobuf;
+use portolan_core::internal::{BodyCheck, protobuf};
 use portolan_core::{Name, Resource, TypeUrl};
 
 use crate::{GateError, Proposal};
@@ -43,17 +43,16 @@ pub(crate) fn check<G>(proposal: &Proposal<'_, G>) -> Result<(), GateError> {
 }
 
 pub(crate) fn is_malformed(resource: &Resource) -> bool {
-    first_error(&resource.body()).is_some()
+    malformed(resource).is_some()
 }
 
 pub(crate) fn malformed(resource: &Resource) -> Option<MalformedResource> {
-    let body = resource.body();
-    let at = first_error(&body)?;
+    let at = BodyCheck::WellFormed.fault_of(resource, || first_error(&resource.body()))?;
     Some(MalformedResource {
         type_url: resource.type_url().clone(),
         name: resource.name().clone(),
         at,
-        len: body.len(),
+        len: resource.body().len(),
     })
 }
 
