@@ -13,6 +13,7 @@ use super::assembly::inclusions::Inclusion;
 use super::assembly::piece_log::PieceLog;
 use super::graph::{Function, Graph};
 use super::status::part_state::Stage;
+use super::status::part_states::PartStates;
 use super::status::touched_keys::{Cover, TouchedKeys};
 use super::{Key, Map, PartError, Reader, Tables, key_of};
 use crate::debounce::Lane;
@@ -34,8 +35,16 @@ pub(crate) struct Groups<G> {
 
 struct Slots<G> {
     by_group: Map<G, Slot>,
-    by_number: Map<u64, (G, Arc<PieceLog>)>,
+    by_number: Map<u64, GroupRecords<G>>,
     last_number: u64,
+}
+
+/// What a status reads of a group, even while a job has the assembly.
+#[derive(Clone)]
+pub(super) struct GroupRecords<G> {
+    pub(super) key: G,
+    pub(super) states: Arc<PartStates>,
+    pub(super) log: Arc<PieceLog>,
 }
 
 struct Slot {
@@ -68,7 +77,7 @@ impl<G: GroupKey> Groups<G> {
         let mut numbers = BTreeSet::new();
         let mut lane = Lane::Config;
         for part in self.graph.advance(&tables, revision.get()) {
-            numbers.extend(lock(&part.states).keys().copied());
+            numbers.extend(lock(&part.assemblies).iter().copied());
             if part.affects_endpoints() {
                 lane = Lane::Endpoints;
             }
@@ -77,7 +86,7 @@ impl<G: GroupKey> Groups<G> {
         let groups = numbers
             .iter()
             .filter_map(|number| slots.by_number.get(number));
-        (groups.map(|(group, _)| group.clone()).collect(), lane)
+        (groups.map(|group| group.key.clone()).collect(), lane)
     }
 
     /// Takes the assembly of a group, and brings it up to date. [`conclude`](Self::conclude) returns it.
@@ -132,11 +141,11 @@ impl<G: GroupKey> Groups<G> {
     /// The function and the key of the part that adds each resource of a group. Costs O(parts of all groups).
     pub(crate) fn origins(&self, group: &str) -> BTreeMap<Key, (&'static str, Arc<str>)> {
         let mut origins = BTreeMap::new();
-        let Some(number) = self.number(group) else {
+        let Some(group) = self.number(group).and_then(|number| self.group(number)) else {
             return origins;
         };
         for part in self.graph.parts() {
-            let Some(state) = part.state_in(number) else {
+            let Some(state) = group.states.get(part.id()) else {
                 continue;
             };
             let served_run = match &state.stage {
@@ -158,8 +167,8 @@ impl<G: GroupKey> Groups<G> {
         origins
     }
 
-    /// The group with this assembly, and its log.
-    pub(super) fn group(&self, number: u64) -> Option<(G, Arc<PieceLog>)> {
+    /// The group with this assembly.
+    pub(super) fn group(&self, number: u64) -> Option<GroupRecords<G>> {
         lock(&self.slots).by_number.get(&number).cloned()
     }
 
@@ -223,8 +232,12 @@ impl<G: GroupKey> Groups<G> {
         };
         slots.by_group.insert(group.clone(), slot);
         let assembly = Box::new(Assembly::new(number, &self.graph, root));
-        let log = Arc::clone(assembly.log());
-        slots.by_number.insert(number, (group.clone(), log));
+        let records = GroupRecords {
+            key: group.clone(),
+            states: Arc::clone(assembly.states()),
+            log: Arc::clone(assembly.log()),
+        };
+        slots.by_number.insert(number, records);
         assembly
     }
 }

@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::internal::lock;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Generation, References, Resource, Snapshot};
 use portolan_references::pieces::{Piece, PieceChange, Pieces};
@@ -28,6 +27,7 @@ use super::isolation::Isolation;
 use super::isolation::denials::Objection;
 use super::isolation::inherited::Keep;
 use super::status::part_state::{PartState, Stage};
+use super::status::part_states::PartStates;
 use super::type_set::Types;
 use super::{PartError, Tables, key_of};
 use crate::Names;
@@ -39,10 +39,9 @@ const MAX_READERS: usize = 64;
 const MAX_REPORTED: usize = 100;
 
 pub(crate) struct Assembly {
-    /// Identifies the assembly in the states of its parts.
-    number: u64,
     graph: Arc<Graph>,
     parts: GroupParts,
+    states: Arc<PartStates>,
     isolation: Isolation,
     /// The parts whose state has changed since the watches were last notified.
     touched: Vec<Arc<Instance>>,
@@ -53,9 +52,9 @@ pub(crate) struct Assembly {
 impl Assembly {
     pub(in crate::tracked) fn new(number: u64, graph: &Arc<Graph>, root: Arc<Instance>) -> Self {
         Self {
-            number,
             graph: Arc::clone(graph),
             parts: GroupParts::new(root, &graph.pool),
+            states: Arc::new(PartStates::new(number)),
             isolation: Isolation::default(),
             touched: Vec::new(),
             changed_pieces: None,
@@ -72,6 +71,7 @@ impl Assembly {
         let evaluation = Evaluation::new(&self.graph, tables, revision, &parts.root);
         let inclusions = &mut parts.inclusions;
         let former = inclusions.update(&evaluation, &parts.root, &parts.unpublished)?;
+        self.states.resize_for(inclusions.iter().len());
         for (id, old) in former {
             self.apply_change(id, old.as_ref());
         }
@@ -143,7 +143,7 @@ impl Assembly {
         }
         let holds = self.isolation.holds();
         let unpublished = &mut self.parts.unpublished;
-        unpublished.conclude(self.number, result, holds, &mut self.touched);
+        unpublished.conclude(&self.states, result, holds, &mut self.touched);
         match result {
             Ok(_) => self.isolation.note_publication(self.parts.built()),
             // The findings concern a snapshot that was not published.
@@ -213,7 +213,11 @@ impl Assembly {
     }
 
     pub(in crate::tracked) fn number(&self) -> u64 {
-        self.number
+        self.states.assembly()
+    }
+
+    pub(in crate::tracked) fn states(&self) -> &Arc<PartStates> {
+        &self.states
     }
 
     pub(in crate::tracked) fn log(&self) -> &Arc<PieceLog> {
@@ -280,25 +284,19 @@ impl Assembly {
     }
 
     fn replace_state(&self, part: &Instance, unchanged: Unchanged) {
-        let inclusion = self.parts.inclusions.get(part.id());
-        let new = inclusion.map(|inclusion| self.state_of(inclusion));
-        let mut states = lock(&part.states);
-        let old = states.remove(&self.number);
-        if let Some(mut new) = new {
-            // A function that ran again with an equal result needs no new ACK.
-            if let Some(old) = &old {
-                if unchanged.value {
-                    new.value_since = old.value_since;
-                }
-                if unchanged.result {
-                    new.stage = old.stage.clone();
-                }
+        let Some(inclusion) = self.parts.inclusions.get(part.id()) else {
+            return self.states.remove(part);
+        };
+        // A function that ran again with an equal result needs no new ACK.
+        let inherit = |old: &PartState, new: &mut PartState| {
+            if unchanged.value {
+                new.value_since = old.value_since;
             }
-            states.insert(self.number, new);
-        }
-        // Dropping a run can drop a value of the user, which must not happen under the lock.
-        drop(states);
-        drop(old);
+            if unchanged.result {
+                new.stage = old.stage.clone();
+            }
+        };
+        self.states.put(part, self.state_of(inclusion), inherit);
     }
 
     /// The state of an inclusion whose result is new.
@@ -326,17 +324,18 @@ impl Assembly {
             }
             readers.push(Arc::clone(&reader.run.part));
         }
+        if readers.is_empty() {
+            // Most parts have no reader, and the default allocates nothing.
+            return Some(Arc::default());
+        }
         Some(readers.into())
     }
 }
 
 impl Drop for Assembly {
-    /// A part owns its states, a state owns a run, and a run owns its part. Removing the states ends this cycle.
+    /// A status can hold the states for longer, but their parts must no longer name the group.
     fn drop(&mut self) {
-        for inclusion in self.parts.inclusions.iter() {
-            let state = lock(&inclusion.run.part.states).remove(&self.number);
-            drop(state);
-        }
+        self.states.clear();
     }
 }
 

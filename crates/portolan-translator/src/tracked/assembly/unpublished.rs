@@ -7,13 +7,13 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use portolan_core::Generation;
-use portolan_core::internal::lock;
 
 use crate::tracked::Map;
 use crate::tracked::graph::run::Run;
 use crate::tracked::graph::{Instance, InstanceId};
 use crate::tracked::isolation::holds::Holds;
 use crate::tracked::status::part_state::{Held, Stage};
+use crate::tracked::status::part_states::PartStates;
 
 #[derive(Default)]
 pub(crate) struct UnpublishedParts(Map<InstanceId, Unpublished>);
@@ -42,14 +42,14 @@ impl UnpublishedParts {
     /// Sets the stage of each part after a job, and forgets the parts that are published. Adds all of them to `touched`.
     pub(crate) fn conclude(
         &mut self,
-        assembly: u64,
+        states: &PartStates,
         result: &Result<Generation, Arc<str>>,
         holds: Option<&Holds>,
         touched: &mut Vec<Arc<Instance>>,
     ) {
         self.0.retain(|_, unpublished| {
             touched.push(Arc::clone(&unpublished.part));
-            let is_published = unpublished.conclude(assembly, result, holds);
+            let is_published = unpublished.conclude(states, result, holds);
             !is_published
         });
         // The first job of a group adds all its parts.
@@ -77,7 +77,7 @@ impl Unpublished {
     /// Returns whether the job has published the result.
     fn conclude(
         &mut self,
-        assembly: u64,
+        states: &PartStates,
         result: &Result<Generation, Arc<str>>,
         holds: Option<&Holds>,
     ) -> bool {
@@ -86,9 +86,9 @@ impl Unpublished {
         if let Some(holds) = holds
             && let Some(held) = holds.parts.get(&id)
         {
-            let run = self.set_stage(assembly, Stage::Held(Arc::clone(held)));
-            if let Some(run) = run
-                && result.is_ok()
+            states.set_stage(id, Stage::Held(Arc::clone(held)));
+            if result.is_ok()
+                && let Some(run) = states.included_run(id)
             {
                 self.note_held(run, holds.partly_published.contains(&id));
             }
@@ -98,26 +98,8 @@ impl Unpublished {
             Ok(generation) => Stage::Published(*generation),
             Err(reason) => Stage::Held(Held::waiting(Arc::clone(reason), self.published_run())),
         };
-        self.set_stage(assembly, stage);
+        states.set_stage(id, stage);
         result.is_ok()
-    }
-
-    /// Returns the present run of the part. Does nothing and returns `None` if the group does not include the part.
-    fn set_stage(&self, assembly: u64, stage: Stage) -> Option<Arc<Run>> {
-        let mut states = lock(&self.part.states);
-        let state = states.get_mut(&assembly)?;
-        if matches!(state.stage, Stage::Unused) {
-            return None;
-        }
-        if let Stage::Published(generation) = stage {
-            state.value_since.get_or_insert(generation);
-        }
-        let run = Arc::clone(&state.run);
-        let old_stage = std::mem::replace(&mut state.stage, stage);
-        // The old stage can own a run with a value of the user, which must not be dropped under the lock.
-        drop(states);
-        drop(old_stage);
-        Some(run)
     }
 
     /// Records that a publication lacks `run`, or only some of its virtual hosts or filter chains.

@@ -6,19 +6,18 @@ pub(super) mod evaluation;
 pub(super) mod reads;
 pub(super) mod run;
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 
-use portolan_core::internal::{lock, unpoisoned};
+use portolan_core::internal::{FastHasher, lock, unpoisoned};
 use portolan_core::{Pool, SnapshotBuilder};
 
 use self::reads::{Expiry, Index, Reads};
 use self::run::Run;
 use super::part::FunctionId;
-use super::status::part_state::PartState;
 use super::tables::rows::Value;
 use super::{Map, Part, PartError, Reader, Tables};
 use crate::BoxError;
@@ -242,7 +241,7 @@ impl Function {
             key: key.into(),
             latest: Mutex::default(),
             finished: Condvar::new(),
-            states: Mutex::default(),
+            assemblies: Mutex::default(),
         });
         parts.insert(Arc::clone(&part.key), Arc::downgrade(&part));
         part
@@ -255,8 +254,8 @@ pub(crate) struct Instance {
     pub(crate) key: Arc<str>,
     latest: Mutex<Latest>,
     finished: Condvar,
-    /// The state in each group that has the part, by the number of the group's assembly. An assembly removes its entries when it is dropped.
-    pub(crate) states: Mutex<Map<u64, PartState>>,
+    /// The numbers of the assemblies that have a state for the part.
+    pub(crate) assemblies: Mutex<HashSet<u64, FastHasher>>,
 }
 
 #[derive(Default)]
@@ -281,11 +280,6 @@ impl Instance {
     /// Whether the error began in this part.
     pub(crate) fn has_caused(&self, error: &PartError) -> bool {
         (self.function.name, &*self.key) == (error.part(), error.key())
-    }
-
-    /// The state in the group with this assembly. `None` if the group does not have the part.
-    pub(crate) fn state_in(&self, assembly: u64) -> Option<PartState> {
-        lock(&self.states).get(&assembly).cloned()
     }
 
     /// The run with the newest model.

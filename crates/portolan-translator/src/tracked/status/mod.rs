@@ -1,6 +1,7 @@
-//! The status of a part. `part_state` has its state in one group, and `sources` adds the answers of the nodes.
+//! The status of a part. `part_state` has its state in one group, `part_states` stores these, and `sources` adds the answers of the nodes.
 
 pub(super) mod part_state;
+pub(super) mod part_states;
 pub(super) mod sources;
 pub(super) mod touched_keys;
 pub(super) mod watch;

@@ -1,4 +1,4 @@
-//! The state of a part in one group. It is stored with the part, so a status can read it while the group's job has the assembly.
+//! The state of a part in one group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portolan_core::Generation;
 use portolan_references::pieces::Piece;
 
+use super::part_states::PartStates;
 use crate::delivery_tracker::Place;
 use crate::tracked::graph::Instance;
 use crate::tracked::graph::run::Run;
@@ -33,7 +34,7 @@ impl PartState {
     ///
     /// For example, `routes` reads `host a`, which names its virtual host and reads `rule`. The value of `rule` is then in the virtual
     /// host `a` of the resource of `routes`.
-    pub(crate) fn places(&self, assembly: u64, since: Generation) -> Option<Vec<Place>> {
+    pub(crate) fn places(&self, group: &PartStates, since: Generation) -> Option<Vec<Place>> {
         let mut places = Vec::new();
         let mut visited = BTreeSet::new();
         let mut ahead = vec![(self.clone(), since, self.run.names.to_vec())];
@@ -50,7 +51,7 @@ impl PartState {
                 if visited.len() > MAX_VISITS {
                     return None;
                 }
-                let Some(reader) = reader.state_in(assembly) else {
+                let Some(reader) = group.get(reader.id()) else {
                     continue;
                 };
                 let since = match reader.stage {
@@ -70,7 +71,7 @@ impl PartState {
     }
 
     /// The part and all that it uses, directly or not. Nearer parts come first.
-    pub(crate) fn with_parts_below(self, assembly: u64) -> Vec<Self> {
+    pub(crate) fn with_parts_below(self, group: &PartStates) -> Vec<Self> {
         let mut visited = BTreeSet::from([self.run.part.id()]);
         let mut all = vec![self];
         let mut next = 0;
@@ -78,7 +79,7 @@ impl PartState {
             let run = Arc::clone(&all[next].run);
             for used in &run.uses {
                 if visited.insert(used.part.id())
-                    && let Some(state) = used.part.state_in(assembly)
+                    && let Some(state) = group.get(used.part.id())
                 {
                     all.push(state);
                 }

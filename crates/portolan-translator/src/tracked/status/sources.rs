@@ -3,7 +3,7 @@
 //! For each group, a failed or held part yields its error or its reason. A published part yields a [`Subject`]: its resources, and the
 //! pieces that its value is in. The delivery tracker counts the nodes that have ACKed or NACKed these.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portolan_core::internal::lock;
@@ -11,6 +11,7 @@ use portolan_core::{GroupKey, Resource, Snapshot, SnapshotWriter, Withheld};
 use portolan_references::pieces::Piece;
 
 use super::part_state::{HoldCause, PartState, Stage};
+use super::part_states::PartStates;
 use super::touched_keys::Cover;
 use crate::delivery_tracker::{Culprit, Evidence, Subject, Window};
 use crate::tracked::assembly::contents::entry;
@@ -74,31 +75,34 @@ impl<G: GroupKey> StatusSources<'_, G> {
             return status;
         };
         // The same state must give the same examples of errors, or a caller would keep rewriting its object.
-        let states = BTreeMap::from_iter(lock(&part.states).clone());
-        for (number, state) in states {
-            let Some((group, log)) = self.groups.group(number) else {
+        let numbers = BTreeSet::from_iter(lock(&part.assemblies).iter().copied());
+        for number in numbers {
+            let Some(group) = self.groups.group(number) else {
+                continue;
+            };
+            let Some(state) = group.states.get(part.id()) else {
                 continue;
             };
             status.groups += 1;
             let covered = match cover {
                 Cover::Part => vec![state],
-                Cover::Includes => state.with_parts_below(number),
+                Cover::Includes => state.with_parts_below(&group.states),
             };
-            let subjects = subjects(&covered, number, &mut status);
-            let model = self.cache.get(&group).unwrap_or_else(Snapshot::empty);
+            let subjects = subjects(&covered, &group.states, &mut status);
+            let model = self.cache.get(&group.key).unwrap_or_else(Snapshot::empty);
             let mut result = PublishedResult {
                 subjects: subjects.as_deref().unwrap_or_default(),
                 model: &model,
-                log: &log,
+                log: &group.log,
                 lacking: BTreeSet::new(),
             };
             if subjects.is_some()
-                && let Some(withheld) = self.cache.withheld(&group)
+                && let Some(withheld) = self.cache.withheld(&group.key)
             {
                 result.note_withheld(withheld, &mut status);
             }
             if let Some(tracker) = self.tracker {
-                tracker.count(&group, subjects.as_deref(), &result, &mut status);
+                tracker.count(&group.key, subjects.as_deref(), &result, &mut status);
             }
         }
         status
@@ -110,7 +114,7 @@ impl<G: GroupKey> StatusSources<'_, G> {
 /// `covered` starts with the part whose status is requested.
 fn subjects<'a>(
     covered: &'a [PartState],
-    assembly: u64,
+    group: &PartStates,
     status: &mut PartStatus,
 ) -> Option<Vec<Subject<'a>>> {
     let mut subjects = Vec::new();
@@ -129,7 +133,7 @@ fn subjects<'a>(
         match &state.stage {
             Stage::Published(since) => {
                 let (consumers, places) = if is_requested_part {
-                    (state.consumers, state.places(assembly, *since))
+                    (state.consumers, state.places(group, *since))
                 } else {
                     (Types::default(), Some(Vec::new()))
                 };
