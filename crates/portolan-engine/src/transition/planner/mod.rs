@@ -182,7 +182,10 @@ impl Planner {
         self.updates.end_turn(client);
         if self.config.is_some() && !is_paced {
             self.known_clusters.end_turn(client);
-            self.baseline.review(client);
+            // The old resources of a reconnected client are a reconstruction, which may never have been published with these backends.
+            if !self.updates.spans_reconnect() {
+                self.baseline.review(client);
+            }
         }
         let is_in_transition =
             matches!(self.permitted, Permitted::Partial(_)) || self.routes_first.awaits_acks();

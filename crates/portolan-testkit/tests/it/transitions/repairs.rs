@@ -1,7 +1,7 @@
 //! The repair of a NACKed resource waits for its new cluster, unless the client combines two configurations.
 
 use portolan_testkit::fixture::{self, Fixture};
-use portolan_testkit::{EnvoyMux, Pair};
+use portolan_testkit::{EnvoyMux, Pair, TestSource};
 
 use crate::transitions::harness::*;
 
@@ -152,5 +152,30 @@ fn a_repair_does_not_wait_if_the_client_has_a_later_version_than_the_baseline() 
             &[reused],
         ];
         assert!(!waits_after(kind, &publications));
+    }
+}
+
+/// The restarted server has never seen the client's routes, nor the endpoints with which they were published.
+#[test]
+fn a_repair_does_not_wait_if_the_nacked_version_waited_during_a_reconnect() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        source.put([fixture::endpoints("a", "2"), bad_route(1)]);
+        pair.advance(secs(1));
+
+        let restarted = TestSource::new();
+        let mut all = routed_to("a");
+        all[1] = fixture::endpoints("a", "2");
+        all[3] = fixture::route("r", ["a", "b"]).bad();
+        all.push(fixture::cluster("b"));
+        publish(&restarted, all);
+        pair.connect_to(&restarted);
+        pair.advance(secs(1));
+        restarted.put([fixture::endpoints("b", "1")]);
+        pair.advance(secs(10));
+
+        restarted.put(repair());
+        pair.advance(secs(1));
+        assert_eq!(route(&pair), "to=late", "{}", pair.transcript());
     }
 }
