@@ -7,6 +7,7 @@ use super::Resource;
 
 /// A check that depends only on the resource, and has no settings.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub enum BodyCheck {
     /// The body is a complete sequence of fields.
     WellFormed,
