@@ -45,7 +45,7 @@ mod tests {
             assert_eq!(WellFormed.fault_of(&resource, fault), Some("fault"));
         }
         assert_eq!(WellFormed.fault_of(&resource, || None::<&str>), None);
-        assert_eq!(WellFormed.fault_of(&resource.clone(), fault), None);
+        assert_eq!(WellFormed.fault_of(&resource, fault), None);
         assert_eq!(OwnName.fault_of(&resource, fault), Some("fault"));
     }
 }
