@@ -39,7 +39,7 @@ struct Slots<G> {
     last_number: u64,
 }
 
-/// What a status reads of a group, even while a job has the assembly.
+/// The data of a group that a status can read while a job has the assembly.
 #[derive(Clone)]
 pub(super) struct GroupRecords<G> {
     pub(super) key: G,
