@@ -1,5 +1,5 @@
-# Takes the place of ../kubernetes/portolan.yaml: two replicas that share their decisions through your etcd. docs/operate/replicas.md has
-# the steps, and creates the further Secret.
+# Takes the place of ../kubernetes/portolan.yaml: replicas that share their decisions through your etcd. docs/operate/replicas.md has
+# the steps, and creates the further Secret. Edit `image`, `--client-identity` and `--etcd`, and repeat your other edits of that file.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -43,8 +43,9 @@ kind: StatefulSet
 metadata:
   name: portolan
 spec:
+  # `replicas` is left out: start with one, and then use `kubectl scale`. A second pod would start before the first has moved its
+  # rollbacks to etcd, and would send the change that was rolled back.
   serviceName: portolan
-  replicas: 2
   # The proxies of a stopped replica reconnect before the next one stops.
   minReadySeconds: 30
   selector:
@@ -82,6 +83,8 @@ spec:
             - --client-identity=spiffe://example.org/{group}/*
             - --store=/var/lib/portolan/state.db
             - --rollout=25%
+            # A changed ConfigMap can reach one pod 90 s after another, and a step must last longer than that.
+            - --soak=2m
             - --check-error-rates
             - --quarantine
             - --etcd=https://etcd-0.etcd:2379,https://etcd-1.etcd:2379,https://etcd-2.etcd:2379
