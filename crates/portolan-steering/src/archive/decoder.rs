@@ -16,7 +16,7 @@ use super::secrets::Secrets;
 use super::state::Archive;
 use super::updates::Updates;
 use crate::configuration::types::ConfigTypes;
-use crate::configuration::{Config, ConfigId, Omitted, label_of};
+use crate::configuration::{Config, ConfigId, Omitted, has_no_names, label_of};
 use crate::store::StoreError;
 
 /// Reads an archive that contains its resources: a log that is followed by its index.
@@ -84,7 +84,7 @@ impl StoredArchive {
             let mut omitted = BTreeMap::new();
             for (position, label) in stored.sets {
                 let (url, set, versions) = set(position)?;
-                if set.entries_len() == 0 && label.is_empty() {
+                if has_no_names(&set) && label.is_empty() {
                     empty.push(url);
                     continue;
                 }
@@ -186,7 +186,7 @@ fn restore_sets(
             edit.upsert(resource);
         }
         let mut next = edit.finish();
-        if next.entries_len() == 0 {
+        if has_no_names(&next) {
             // The encoder finds the position of a set by its id.
             next = ResourceSet::empty();
         }
@@ -242,6 +242,21 @@ mod tests {
             Some(ttl)
         );
         assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_err()));
+    }
+
+    #[test]
+    fn a_type_with_only_omitted_resources_keeps_their_names_and_versions() {
+        let listener = fixture::tcp_listener("https").source("-----BEGIN PRIVATE KEY-----");
+        let version = listener.clone().build().version().clone();
+        let mut snapshot = Snapshot::builder();
+        snapshot.insert(listener.into()).unwrap();
+        let mut archive = archive(&snapshot.build());
+        for _restart in 0..3 {
+            archive = decode(&Encoder::new(Secrets::Omit).encode_alone(&archive)).unwrap();
+            let config = &archive.history[0];
+            assert!(config.snapshot.set(&LISTENER).unwrap().is_pending("https"));
+            assert_eq!(config.omitted[&LISTENER]["https"], version);
+        }
     }
 
     #[test]

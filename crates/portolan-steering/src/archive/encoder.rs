@@ -17,7 +17,7 @@ use super::secrets::{Secrets, has_inline_secret};
 use super::state::Archive;
 use super::stored_resource::StoredResource;
 use crate::configuration::types::ConfigTypes;
-use crate::configuration::{Config, Omitted};
+use crate::configuration::{Config, Omitted, has_no_names};
 
 static WELL_KNOWN: LazyLock<Vec<TypeUrl>> = LazyLock::new(|| {
     let types = ResourceTypes::well_known();
@@ -227,7 +227,7 @@ impl Encoder {
             let Some(set) = snapshot.set(url) else {
                 continue;
             };
-            if !set.is_empty() || !is_stored(url) {
+            if !has_no_names(set) || !is_stored(url) {
                 continue;
             }
             if entry.contents.is_none() {

@@ -150,6 +150,14 @@ pub(crate) fn set_of(snapshot: &Snapshot, url: &TypeUrl) -> ResourceSet {
     snapshot.set(url).cloned().unwrap_or_default()
 }
 
+/// Whether a set has no resource, no error and no pending name.
+///
+/// A set that has only pending names is not empty in this sense. A store leaves out each resource with an inline secret, and keeps its
+/// name as a pending one. If such a set counted as empty, the nodes would delete these resources.
+pub(crate) fn has_no_names(set: &ResourceSet) -> bool {
+    set.entries_len() == 0 && !set.has_pending()
+}
+
 /// The type and the name of a resource, for messages.
 pub(crate) fn describe(type_url: &str, name: &str) -> String {
     let message = type_url.rsplit('.').next().unwrap_or_default();

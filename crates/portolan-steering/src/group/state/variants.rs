@@ -12,7 +12,7 @@ use portolan_references::pieces::Piece;
 
 use crate::archive::Archive;
 use crate::configuration::compose::{compose, removed_secrets, with_types, without_types};
-use crate::configuration::{ConfigId, describe, set_of};
+use crate::configuration::{ConfigId, describe, has_no_names, set_of};
 use crate::quarantine::{Finding, Units, withhold};
 use crate::settings::Settings;
 
@@ -246,7 +246,7 @@ impl Variants {
 /// `None` for an empty set, like for a missing one.
 fn set_id(snapshot: &Snapshot, url: &TypeUrl) -> Option<ValueId> {
     let set = snapshot.set(url)?;
-    if set.entries_len() == 0 {
+    if has_no_names(set) {
         return None;
     }
     Some(set.id())
