@@ -7,6 +7,7 @@ mod decoder;
 #[cfg(feature = "disk")]
 mod downgrade;
 mod encoder;
+mod lost_configs;
 #[cfg(feature = "disk")]
 mod lost_contents;
 mod messages;

@@ -8,6 +8,7 @@ use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use super::clock_setting::ClockSetting;
 use super::timeline::{Answers, Period};
 use super::updates::Updates;
+use crate::configuration::stored_ids::fits_id;
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, ConfigId, Target, set_of};
 use crate::decisions::DecisionChange;
@@ -87,9 +88,16 @@ impl Archive {
     /// The snapshot of a configuration. A resource that a store left out is taken from another configuration that has it in the
     /// same version, and otherwise stays pending. Another version may be the very mistake that was rolled back.
     pub(crate) fn filled(&self, id: ConfigId) -> Option<Snapshot> {
-        let config = self.config(id)?;
-        if !config.lacks_resources() || self.types.id(&config.snapshot) == id {
-            return Some(config.snapshot.clone());
+        Some(self.fill(self.config(id)?))
+    }
+
+    pub(super) fn fill(&self, config: &Config) -> Snapshot {
+        if !self.types.has_pending(&config.snapshot) {
+            return config.snapshot.clone();
+        }
+        // The publisher can mark names as pending too. The id then covers these names.
+        if config.omitted.is_empty() && fits_id(&config.snapshot, config.id) {
+            return config.snapshot.clone();
         }
         let fill = |is_right: &dyn Fn(&Resource) -> bool| {
             let incomplete = config
@@ -110,14 +118,14 @@ impl Archive {
             }))
         };
         // Without stored versions, only the id of the whole configuration can confirm the newest resources.
-        let newest = Some(fill(&|_| true)).filter(|newest| self.types.id(newest) == id);
-        Some(newest.unwrap_or_else(|| {
-            fill(&|resource| {
-                let versions = config.omitted.get(resource.type_url());
-                versions.and_then(|versions| versions.get(resource.name()))
-                    == Some(resource.version())
-            })
-        }))
+        let newest = fill(&|_| true);
+        if self.types.id(&newest) == config.id {
+            return newest;
+        }
+        fill(&|resource| {
+            let versions = config.omitted.get(resource.type_url());
+            versions.and_then(|versions| versions.get(resource.name())) == Some(resource.version())
+        })
     }
 
     /// Adds the newest model.
@@ -165,8 +173,15 @@ impl Archive {
                 had_no_nodes: !group.has_nodes,
             });
         }
+        // Only a model with other resources can complete a configuration, and so show that the configuration is lost.
+        let has_other_resources = self.model().is_none_or(|previous| {
+            previous.id != model.id || self.types.has_pending(&previous.snapshot)
+        });
         self.history.retain(|config| config.id != model.id);
         self.history.push(model);
+        if has_other_resources && self.has_pending_names() {
+            self.remove_lost();
+        }
         self.update_copies();
         self.history
             .drain(..self.history.len().saturating_sub(settings.history));
@@ -233,6 +248,7 @@ impl Archive {
         self.history.drain(..self.history.len().saturating_sub(max));
         self.timeline = earlier.timeline;
         self.copies.append(&mut earlier.copies);
+        self.remove_lost();
         self.update_copies();
         self.forget_answers();
     }

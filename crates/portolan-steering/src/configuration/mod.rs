@@ -1,6 +1,7 @@
 //! A configuration: its id, the types that belong to it, and its combination with the other types of a snapshot.
 
 pub(crate) mod compose;
+pub(crate) mod stored_ids;
 pub(crate) mod types;
 
 use std::collections::BTreeMap;
@@ -41,6 +42,15 @@ impl ConfigId {
     /// The id in the first release, which did not steer filter chains. Stores still have such ids.
     fn without_chains(snapshot: &Snapshot) -> Self {
         Self::of_types(snapshot, STEERED.iter().filter(|url| **url != FILTER_CHAIN))
+    }
+
+    /// The id after the resources of a declared type were added.
+    fn with_declared(self, url: &TypeUrl, set: &ResourceSet) -> Self {
+        Self(digest([
+            &*self.to_string(),
+            url.as_str(),
+            set.version().as_str(),
+        ]))
     }
 
     fn of_types<'a>(snapshot: &Snapshot, types: impl Iterator<Item = &'a TypeUrl>) -> Self {
@@ -118,13 +128,6 @@ impl Config {
             omitted: BTreeMap::new(),
         }
     }
-
-    /// Whether a store left out resources.
-    pub(crate) fn lacks_resources(&self) -> bool {
-        ![ConfigId::of, ConfigId::without_chains]
-            .iter()
-            .any(|id_of| id_of(&self.snapshot) == self.id)
-    }
 }
 
 /// A configuration that all nodes should get.
@@ -173,29 +176,4 @@ pub(crate) fn digest(fields: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 
     }
     let head = hash.finalize().into_iter().take(8);
     head.fold(0, |number, byte| number << 8 | u64::from(byte))
-}
-
-#[cfg(test)]
-mod tests {
-    use portolan_core::Resource;
-
-    use super::*;
-
-    #[test]
-    fn a_configuration_with_filter_chains_from_the_first_release_is_complete() {
-        let with_chain = |body: &'static [u8]| {
-            let mut snapshot = Snapshot::builder();
-            snapshot
-                .insert(Resource::builder(FILTER_CHAIN, "chain", body))
-                .unwrap();
-            snapshot.build()
-        };
-        let stored_as = |id| Config {
-            id,
-            ..Config::new(with_chain(b"a"), SystemTime::UNIX_EPOCH)
-        };
-        assert!(!stored_as(ConfigId::of(&Snapshot::builder().build())).lacks_resources());
-        assert!(!stored_as(ConfigId::of(&with_chain(b"a"))).lacks_resources());
-        assert!(stored_as(ConfigId::of(&with_chain(b"b"))).lacks_resources());
-    }
 }

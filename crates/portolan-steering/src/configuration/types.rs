@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use portolan_core::{Resource, Snapshot, TypeUrl};
 
-use super::{Config, ConfigId, STEERED, digest, set_of};
+use super::{Config, ConfigId, STEERED, set_of};
 
 /// The types of a configuration: the [built-in](STEERED) ones, and then those that the user has declared, sorted.
 #[derive(Clone, Debug)]
@@ -33,6 +33,13 @@ impl ConfigTypes {
         config
     }
 
+    /// Whether one of these types has a pending name, as for a resource that a store left out.
+    pub(crate) fn has_pending(&self, snapshot: &Snapshot) -> bool {
+        snapshot
+            .sets()
+            .any(|(url, set)| set.has_pending() && self.contains(url))
+    }
+
     /// The resources that are new or changed in `new`.
     pub(crate) fn changed(&self, new: &Snapshot, old: &Snapshot) -> Vec<Resource> {
         let diffs = self
@@ -55,11 +62,7 @@ impl ConfigTypes {
     fn extend(&self, id: ConfigId, snapshot: &Snapshot) -> ConfigId {
         self.declared().iter().fold(id, |id, url| {
             match snapshot.set(url).filter(|set| set.entries_len() > 0) {
-                Some(set) => ConfigId(digest([
-                    &*id.to_string(),
-                    url.as_str(),
-                    set.version().as_str(),
-                ])),
+                Some(set) => id.with_declared(url, set),
                 None => id,
             }
         })

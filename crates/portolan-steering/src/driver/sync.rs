@@ -203,6 +203,7 @@ impl StoredKey for GroupKey<'_> {
             record.written = clock.time();
         }
         record.key = record.key.or(key);
+        let mut usable_configs = record.configs().clone();
         let proposal = driver.change(|group| {
             let stored = (revision > 0).then_some(&record.decisions);
             let copies = downloaded.unwrap_or_default();
@@ -211,7 +212,10 @@ impl StoredKey for GroupKey<'_> {
             group.count_acks();
             self.is_local = revision == 0 && !self.is_lost && !group.wants_record();
             let proposal = group.archive.ledger.propose(group.changes());
-            let needed = proposal.state.configs().into_iter();
+            let needed = proposal.state.configs();
+            // A lost configuration is no reason for a write. A replica of version 0.1.4 would upload it again, without an end.
+            usable_configs.retain(|id| !needed.contains(id) || group.archive.config(*id).is_some());
+            let needed = needed.into_iter();
             self.copies = Vec::from_iter(needed.filter_map(|id| group.archive.config(id).cloned()));
             let needed = needed_secrets(&proposal.state, group.has_ended());
             self.secrets = driver.stores.records.permitted_secrets(needed);
@@ -221,7 +225,7 @@ impl StoredKey for GroupKey<'_> {
         let has_unneeded_secrets = driver.stores.records.secrets_in(&record) > self.secrets;
         let is_news = is_damaged
             || proposal.state != record.decisions
-            || !ids.eq(record.configs())
+            || !ids.eq(&usable_configs)
             || has_unneeded_secrets;
         self.found = (name, revision, record);
         Ok((proposal, is_news && !self.is_local))

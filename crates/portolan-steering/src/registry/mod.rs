@@ -253,7 +253,16 @@ impl Groups {
         });
         for (group, archive) in archives.unwrap_or_default() {
             match archive {
-                Ok(archive) => {
+                Ok(mut archive) => {
+                    archive.types = self.settings.types.clone();
+                    let lost = archive.remove_lost_at_start(self.settings.history);
+                    if !lost.is_empty() {
+                        tracing::warn!(
+                            group = LogLimit::cut(&group),
+                            configurations = ?lost,
+                            "stored configurations lack resources, so no rollback can return to them"
+                        );
+                    }
                     let entry = self.spawn(&group, archive, None);
                     lock(&self.state).entries.insert(group, entry);
                 }

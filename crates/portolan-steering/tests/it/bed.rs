@@ -10,6 +10,8 @@ use portolan_testkit::fixture::{self, Fixture, FixtureReferences};
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup};
 
 pub(crate) const GROUP: &str = "edge";
+/// The stores omit a resource with this text.
+pub(crate) const INLINE_KEY: &str = "-----BEGIN PRIVATE KEY-----";
 
 pub(crate) type Envoy = Pair<EnvoyClient>;
 

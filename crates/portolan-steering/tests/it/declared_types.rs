@@ -6,7 +6,8 @@ use portolan_steering::{ConfigId, MemoryStore, Steering, Until};
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, Setup};
 
-use crate::bed::{GROUP, Replica, model, with};
+use crate::bed::{GROUP, INLINE_KEY, Replica, model, with};
+use crate::disk::on_disk;
 use crate::rollout::{assert_failed, in_steps};
 use crate::subscriptions::pass;
 
@@ -102,6 +103,44 @@ async fn a_rollback_names_the_undeclared_type_that_it_leaves_alone() {
     assert_eq!(preview.left_alone, [POLICY]);
     steering.rollback(GROUP, to, Until::Released).await.unwrap();
     assert_failed(&replica, &format!("does not restore the changed {POLICY}"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_adds_or_removes_a_declaration_between_runs_loses_no_configuration() {
+    for listener in [
+        fixture::tcp_listener("t"),
+        fixture::tcp_listener("t").source(INLINE_KEY),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut history = Vec::new();
+        for (run, is_declared) in (1..).zip([false, true, false, true]) {
+            let mut steering = on_disk(&directory);
+            if is_declared {
+                steering = steering.with_configuration_type(POLICY);
+            }
+            let replica = Replica::start(steering);
+            // The policy changes first by itself, and then a cluster follows.
+            for cluster in [run - 1, run] {
+                let cluster = fixture::static_cluster("x").revision(cluster);
+                replica.publish(&with(&policy(run), [listener.clone(), cluster]));
+            }
+            let ids = Vec::from_iter(replica.status().history.iter().map(|config| config.id));
+            assert!(ids.ends_with(&history), "{history:?} became {ids:?}");
+            history = ids;
+
+            let steering = replica.0.steering();
+            let oldest = history[history.len() - 1];
+            steering
+                .rollback(GROUP, oldest, Until::Released)
+                .await
+                .unwrap();
+            let mut clients = clients(&replica);
+            pass(&mut clients, 2).await;
+            let expected = if is_declared { 1 } else { run };
+            assert_eq!(revisions(&clients), format!("{expected}{expected}"));
+            steering.release(GROUP).await.unwrap();
+        }
+    }
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod expiry;
 mod fleet_rollback;
 mod keys;
 mod lost_canaries;
+mod lost_configs;
 mod mesh;
 mod model;
 mod moved_decisions;

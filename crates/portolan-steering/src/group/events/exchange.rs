@@ -91,6 +91,7 @@ impl Group {
         state.revision = Some(revision);
         if !copies.is_empty() {
             state.archive.copies.extend(copies);
+            state.archive.remove_lost();
             state.variants = Variants::default();
         }
         let was_local = state.archive.ledger.is_local();

@@ -16,6 +16,8 @@ use portolan_core::Snapshot;
 
 use crate::archive::{Archive, Circumstances};
 use crate::configuration::compose::compose;
+use crate::configuration::stored_ids::fits_id;
+use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, ConfigId};
 use crate::decisions::DecisionChange;
 use crate::group::fleet::following::Follower;
@@ -73,6 +75,7 @@ impl Group {
         let current = state.archive.model();
         if let Some(current) = current
             && types.id(&current.snapshot) == model.id
+            && may_have_id(&model, current.id, types)
         {
             // After a denial, the publisher returns the restored configuration with new endpoints. The disk may have left resources
             // out of that configuration, so its content would give it another id.
@@ -237,6 +240,11 @@ impl Group {
             state.decide_on_rollout(model.id, RolloutChange::Complete);
         }
     }
+}
+
+/// Whether a model may keep the id of the previous one. With an id that its content contradicts, it would count as lost after a restart.
+fn may_have_id(model: &Config, id: ConfigId, types: &ConfigTypes) -> bool {
+    model.id == id || types.has_pending(&model.snapshot) || fits_id(&model.snapshot, id)
 }
 
 /// The end of a group, see [`retention`].

@@ -126,6 +126,11 @@ impl Variant {
             incomplete_types.push(url.clone());
             sets.push((url.clone(), edit.finish()));
         }
+        if !incomplete_types.is_empty() {
+            // The id cannot confirm an incomplete configuration, so an empty type may be the damage of a lost one.
+            let is_empty = |url: &&TypeUrl| self.snapshot.set(url).is_some_and(has_no_names);
+            incomplete_types.extend(archive.types.iter().filter(is_empty).cloned());
+        }
         self.complete_types = Some(without_types(&self.snapshot, &incomplete_types));
         self.snapshot = self.snapshot.with_sets(sets);
         self.content = archive.types.id(&self.snapshot);
@@ -303,7 +308,9 @@ fn build(
     }
     let mut variant = Variant::new(id, config, archive, settings);
     variant.left_out = left_out.into();
-    if archive.types.id(&origin) != id {
+    // An id does not cover a type that was declared later, so an equal id does not prove that nothing is omitted.
+    let has_omitted = !archive.config(id)?.omitted.is_empty() && archive.types.has_pending(&origin);
+    if has_omitted || archive.types.id(&origin) != id {
         variant.drop_omitted_resources(archive);
     }
     Some(variant)
