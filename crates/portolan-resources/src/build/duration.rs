@@ -8,10 +8,26 @@ pub const MAX_DURATION_SECONDS: u64 = 9_223_372_035;
 
 const LONGEST: Duration = Duration::from_secs(MAX_DURATION_SECONDS);
 
-/// Converts a duration. One that Envoy does not accept becomes the longest one.
-pub(super) fn duration(duration: Duration) -> prost_types::Duration {
-    let duration = prost_types::Duration::try_from(duration.min(LONGEST));
-    duration.expect("the longest duration has fewer than 2^63 seconds")
+/// Converts a duration for a field of Envoy's messages, such as a timeout.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use portolan_resources::build;
+///
+/// let mut cluster = build::eds_cluster("web");
+/// cluster.connect_timeout = Some(build::duration(Duration::from_millis(250)));
+/// ```
+///
+/// The result is at most 292 years, because Envoy rejects a longer duration.
+#[must_use]
+pub fn duration(duration: Duration) -> prost_types::Duration {
+    let duration = duration.min(LONGEST);
+    // Neither cast wraps: the seconds are at most `MAX_DURATION_SECONDS`, and the nanoseconds below a billion.
+    prost_types::Duration {
+        seconds: duration.as_secs().cast_signed(),
+        nanos: duration.subsec_nanos().cast_signed(),
+    }
 }
 
 #[cfg(test)]

@@ -90,6 +90,7 @@ pub use connection_manager::{HostPortExt, HttpConnectionManagerExt, http_connect
 pub use cors::{CorsPolicyExt, cors, cors_policy};
 #[doc(hidden)]
 pub use duration::MAX_DURATION_SECONDS;
+pub use duration::duration;
 pub use edge::EdgeExt;
 pub use endpoint::{
     EndpointHealthExt, LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment,
@@ -124,8 +125,8 @@ pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
 pub use shared_host::{SharedVirtualHost, route_configuration_from};
 pub use tcp_proxy::{tcp_proxy, weighted_tcp_proxy};
 pub use tls::{
-    DownstreamTlsExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls, upstream_tls,
-    upstream_tls_from_file,
+    DownstreamTlsExt, SecretSourceExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls,
+    upstream_tls, upstream_tls_from_file,
 };
 
 /// All setters of this module, for a glob import.
@@ -136,7 +137,8 @@ pub mod setters {
         FileAccessLogExt as _, FilterChainExt as _, FilterConfigExt as _, HeadersExt as _,
         HealthCheckExt as _, HostPortExt as _, HttpConnectionManagerExt as _, JwtProviderExt as _,
         LocalityExt as _, NamedExt as _, OverloadExt as _, RbacPolicyExt as _, RouteActionExt as _,
-        RouteExt as _, RouteMatchExt as _, TrustedHopsExt as _, UpstreamTlsExt as _,
+        RouteExt as _, RouteMatchExt as _, SecretSourceExt as _, TrustedHopsExt as _,
+        UpstreamTlsExt as _,
     };
 }
 
@@ -148,6 +150,7 @@ mod sealed {
     use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
     use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
     use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
+    use portolan_types::envoy::extensions::transport_sockets::tls::v3::DownstreamTlsContext;
 
     /// Other crates cannot implement a trait with this supertrait, so a new setter in it breaks no program.
     #[expect(unnameable_types, reason = "that is its purpose")]
@@ -156,6 +159,7 @@ mod sealed {
     impl Sealed for Bootstrap {}
     impl Sealed for Cluster {}
     impl Sealed for ClusterWeight {}
+    impl Sealed for DownstreamTlsContext {}
     impl Sealed for FilterChain {}
     impl Sealed for HttpConnectionManager {}
     impl Sealed for Listener {}

@@ -4,6 +4,7 @@ use portolan_types::envoy::config::core::v3::{ConfigSource, TransportSocket};
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::common_tls_context::{
     CombinedCertificateValidationContext, ValidationContextType,
 };
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::downstream_tls_context::SessionTicketKeysType;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::subject_alt_name_matcher::SanType;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
     CertificateProviderPluginInstance, CertificateValidationContext, CommonTlsContext,
@@ -12,13 +13,15 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
 };
 use prost::{Message, Name};
 
+use super::sealed::Sealed;
 use super::secret::file;
 use super::text::exactly;
 use super::{ads, transport_socket};
 
 /// TLS for a listener. `certificate` is the name of a secret, see [`tls_certificate`](super::tls_certificate).
 ///
-/// Clients need no certificate, unless you use [`DownstreamTlsExt::with_client_ca`].
+/// Clients need no certificate, unless you use [`DownstreamTlsExt::with_client_ca`]. Envoy requests the secrets on its ADS
+/// stream; [`SecretSourceExt::with_secret_source`] names another source.
 #[must_use]
 pub fn downstream_tls(certificate: impl Into<String>) -> DownstreamTlsContext {
     DownstreamTlsContext {
@@ -160,6 +163,40 @@ impl DownstreamTlsExt for DownstreamTlsContext {
     }
 }
 
+/// The setter for listeners whose secrets do not come from ADS.
+pub trait SecretSourceExt: Sealed {
+    /// Requests the secrets from `source` instead of ADS, for example on an SDS stream or from a file.
+    ///
+    /// ```
+    /// use portolan_resources::build;
+    /// use portolan_resources::build::setters::*;
+    ///
+    /// let tls = build::downstream_tls("certificate")
+    ///     .with_client_ca("clients")
+    ///     .with_secret_source(build::sotw_service("control_plane"));
+    /// # drop(tls);
+    /// ```
+    ///
+    /// Call it last. It changes the secrets that the context names so far: the certificates, the authority for clients, and the
+    /// keys for session tickets. A later [`with_client_ca`](DownstreamTlsExt::with_client_ca) requests the authority from ADS.
+    #[must_use]
+    fn with_secret_source(self, source: ConfigSource) -> Self;
+}
+
+impl SecretSourceExt for DownstreamTlsContext {
+    fn with_secret_source(mut self, source: ConfigSource) -> Self {
+        for secret in self.common_tls_context.iter_mut().flat_map(secrets) {
+            secret.sds_config = Some(source.clone());
+        }
+        if let Some(SessionTicketKeysType::SessionTicketKeysSdsSecretConfig(keys)) =
+            &mut self.session_ticket_keys_type
+        {
+            keys.sds_config = Some(source);
+        }
+        self
+    }
+}
+
 /// Setters for the TLS settings of clusters.
 pub trait UpstreamTlsExt: Sized {
     /// Authenticates with the certificate in the secret `certificate`. It has the same source as the other secrets.
@@ -283,6 +320,37 @@ mod tests {
             let sources: Vec<_> = secrets.map(|secret| secret.sds_config.as_ref()).collect();
             assert_eq!(sources, [Some(&source); 2]);
         }
+    }
+
+    fn sources(tls: &mut DownstreamTlsContext) -> Vec<ConfigSource> {
+        let secrets = secrets(common(&mut tls.common_tls_context));
+        secrets
+            .filter_map(|secret| secret.sds_config.clone())
+            .collect()
+    }
+
+    #[test]
+    fn the_source_applies_to_the_certificate_the_authority_and_the_ticket_keys_of_a_listener() {
+        let source = file_source("secrets.yaml");
+        let ticket_keys = |source| {
+            let keys = SdsSecretConfig {
+                name: "tickets".to_owned(),
+                sds_config: Some(source),
+            };
+            SessionTicketKeysType::SessionTicketKeysSdsSecretConfig(keys)
+        };
+        let mut tls = downstream_tls("own").with_client_ca("ca");
+        tls.session_ticket_keys_type = Some(ticket_keys(ads()));
+        let mut tls = tls.with_secret_source(source.clone());
+        assert_eq!(sources(&mut tls), [source.clone(), source.clone()]);
+        assert_eq!(tls.session_ticket_keys_type, Some(ticket_keys(source)));
+    }
+
+    #[test]
+    fn a_client_authority_that_is_added_after_the_source_uses_ads() {
+        let source = file_source("secrets.yaml");
+        let tls = downstream_tls("own").with_secret_source(source.clone());
+        assert_eq!(sources(&mut tls.with_client_ca("ca")), [source, ads()]);
     }
 
     #[test]
