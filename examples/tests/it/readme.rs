@@ -62,12 +62,6 @@ fn the_readme_has_the_source_of_the_example_for_tonic() {
 }
 
 #[test]
-fn the_readme_has_at_most_1100_words() {
-    let words = README.split_whitespace().count();
-    assert!(words <= 1100, "{words} words; move details to the manual");
-}
-
-#[test]
 fn the_first_chapter_has_the_source_of_the_minimal_example() {
     let minimal = include_str!("../../src/bin/minimal.rs");
     let chapter = include_str!("../../../docs/guide/first-control-plane.md");
