@@ -7,21 +7,18 @@ use portolan_references::EnvoyReferences;
 use crate::finding::last_field;
 use crate::{Checker, FindingKind, Policy, Report, Severity};
 
-/// Configures the checks: a policy per kind of finding, and resources that proxies get from elsewhere.
+/// Finds mistakes in a snapshot before a proxy gets it, such as a route to a missing cluster.
 ///
-/// By default all findings are reported and none denies a snapshot: most inconsistencies are temporary, and proxies
-/// tolerate them. The checks skip references to types that the snapshot does not
-/// [cover](portolan_core::SnapshotBuilder::cover_only), and to resources that clients request on a
-/// [separate stream](portolan_core::Reference::is_on_own_stream).
+/// Pass [`Checks::strict()`](Self::strict) to `with_checks` of the control plane's builder, so that such a snapshot is not published.
+/// If you fill a cache yourself, call [`check`](Self::check) before each write:
 ///
 /// ```
-/// use portolan_consistency::{Checks, FindingKind, Policy};
+/// use portolan_consistency::Checks;
 /// use portolan_core::{Snapshot, well_known::CLUSTER};
-/// use portolan_resources::{AddTyped, EnvoyReferences, build};
+/// use portolan_resources::{AddTyped, build};
 ///
-/// let checks = Checks::new(EnvoyReferences::default())
-///     .with_external(CLUSTER, ["from-the-bootstrap"])
-///     .with_policy(FindingKind::Missing, Policy::Deny);
+/// // The proxies have the cluster "collector" in their bootstrap.
+/// let checks = Checks::strict().with_external(CLUSTER, ["collector"]);
 ///
 /// let mut snapshot = Snapshot::builder();
 /// snapshot.add(&build::http_listener("ingress", "0.0.0.0:80".parse()?, "r1"))?;
@@ -34,6 +31,13 @@ use crate::{Checker, FindingKind, Policy, Report, Severity};
 /// );
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// The checks from [`new`](Self::new) report their findings, but deny nothing. [`with_policy`](Self::with_policy) changes that for
+/// one kind of finding.
+///
+/// The checks skip references that another server may answer: those to a type that the snapshot does not
+/// [cover](portolan_core::SnapshotBuilder::cover_only), and those that clients request on a
+/// [separate stream](portolan_core::Reference::is_on_own_stream).
 #[derive(Clone, Debug)]
 pub struct Checks {
     pub(crate) references: Arc<dyn References>,

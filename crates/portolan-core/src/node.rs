@@ -2,9 +2,23 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-/// The self-description that a client sends in the first request of a stream.
+/// A client's description of itself: the `node` of its bootstrap, with an id, a cluster and metadata.
 ///
-/// The server reads it only once per stream. Later requests cannot change the node.
+/// A [`NodeHash`](crate::NodeHash) reads the node to choose the client's group:
+///
+/// ```
+/// use portolan_core::StreamError;
+/// use portolan_core::node_hash::from_fn;
+///
+/// let by_role = from_fn(|node, _peer| {
+///     let role = node.metadata().get("role").and_then(|value| value.as_str());
+///     role.map(str::to_owned).ok_or_else(|| StreamError::invalid("set node.metadata.role"))
+/// });
+/// ```
+///
+/// A client can claim any node. To decide who gets a secret, use the [`Peer`](crate::Peer) instead.
+///
+/// The server reads the node from the first request of a stream. Later requests cannot change it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Node {
     id: String,

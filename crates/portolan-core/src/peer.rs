@@ -6,8 +6,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// The other end of a connection. The transport verifies it, whereas a [`Node`](crate::Node) is only the client's
-/// claim.
+/// The address and the TLS identity of a client.
+///
+/// The transport verifies the peer, whereas a [`Node`](crate::Node) is only the client's claim. So if groups have secrets, let the
+/// [`NodeHash`](crate::NodeHash) choose the group by the peer:
+///
+/// ```
+/// use portolan_core::StreamError;
+/// use portolan_core::node_hash::from_fn;
+///
+/// let by_tenant = from_fn(|_node, peer| {
+///     let tenant = peer.identity().and_then(|id| id.strip_prefix("spiffe://example.org/"));
+///     tenant.map(str::to_owned).ok_or_else(|| StreamError::denied("unknown certificate"))
+/// });
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
     address: Option<SocketAddr>,

@@ -1,4 +1,15 @@
-/// The reason why the server denies a stream.
+/// The reason why the server denies a stream. Return it from an admission check or from a [`NodeHash`](crate::NodeHash).
+///
+/// ```
+/// use portolan_core::{Peer, StreamError};
+///
+/// fn identity(peer: &Peer) -> Result<&str, StreamError> {
+///     peer.identity().ok_or_else(|| StreamError::denied("a client certificate is required"))
+/// }
+/// ```
+///
+/// The server ends the stream with the gRPC status for the error's [kind](StreamErrorKind). The client receives your text, so keep
+/// internal details out of it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct StreamError {

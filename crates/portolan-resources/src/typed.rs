@@ -10,12 +10,28 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::Secret;
 use portolan_types::envoy::service::runtime::v3::Runtime;
 use prost::Message;
 
-/// A message that can be served as a resource.
+/// A message that can be served as a resource, such as a `Cluster` or a `Listener`.
 ///
-/// Implement this trait for your own messages to serve them like Envoy's. Virtual hosts and locality endpoints do not
-/// implement it, since these messages do not contain their resource name.
+/// A translator passes such messages to [`add`](AddTyped::add). Call [`to_resource`](Self::to_resource) yourself to write a message
+/// to a `LinearCache`, or to give it a TTL:
 ///
-/// Use a [`MapSorter`](crate::MapSorter) instead if your message has a `HashMap`, or if it comes from another version of prost.
+/// ```
+/// use std::time::Duration;
+///
+/// use portolan_core::{ResourceError, SnapshotBuilder};
+/// use portolan_resources::{TypedResource, build};
+///
+/// fn add_experiment(out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+///     let cluster = build::strict_dns_cluster("experiment", "experiment.internal", 80);
+///     out.insert(cluster.to_resource().ttl(Duration::from_secs(60)))?;
+///     Ok(())
+/// }
+/// ```
+///
+/// Implement this trait for your own messages to serve them like Envoy's. Use a [`MapSorter`](crate::MapSorter) instead if your
+/// message has a `HashMap`, or if it comes from another version of prost.
+///
+/// Virtual hosts and locality endpoints do not implement the trait, since these messages do not contain their resource name.
 pub trait TypedResource: Message + Sized {
     /// The type URL.
     const TYPE_URL: TypeUrl;
@@ -57,7 +73,17 @@ typed! {
     TypedExtensionConfig => EXTENSION_CONFIG by name;
 }
 
-/// Adds messages to a snapshot.
+/// Gives a [`SnapshotBuilder`] the method `add` for Envoy's messages. The prelude of `portolan` imports this trait.
+///
+/// ```
+/// use portolan_core::Snapshot;
+/// use portolan_resources::{AddTyped, build};
+///
+/// let mut out = Snapshot::builder();
+/// out.add(&build::eds_cluster("web"))?
+///     .add(&build::assignment("web", ["10.0.0.1:80".parse()?]))?;
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub trait AddTyped {
     /// Adds a message as a resource.
     ///

@@ -11,23 +11,25 @@ use crate::peer::PeerExtractor;
 use crate::transitions_for::TransitionsFor;
 use crate::{Admission, Callbacks, XdsServer};
 
-/// Configures and builds an [`XdsServer`].
+/// Configures an [`XdsServer`]: its callbacks, its admission check and its limits. Each setting has a default.
+///
+/// [`XdsServer::builder`] creates one from the reader of a cache:
 ///
 /// ```
 /// use std::sync::Arc;
 ///
 /// use portolan_core::Source;
-/// use portolan_server::{Variant, XdsServer};
+/// use portolan_server::{Admission, XdsServer};
 ///
-/// fn server(source: Arc<dyn Source>) -> XdsServer {
-///     XdsServer::builder(source)
+/// fn server(reader: Arc<dyn Source>, admission: impl Admission) -> XdsServer {
+///     XdsServer::builder(reader)
+///         .with_admission(admission)
 ///         .with_max_streams(20_000)
-///         .with_limits(|limits| limits.with_names(50_000))
-///         .with_session(|session| session.with_legacy_wildcard(false))
-///         .without_variant(Variant::Sotw)
 ///         .build()
 /// }
 /// ```
+///
+/// A `ControlPlane` builds its server itself. There, write `with_server(|server| server.with_max_streams(20_000))`.
 #[derive(Debug)]
 #[must_use]
 pub struct XdsServerBuilder {

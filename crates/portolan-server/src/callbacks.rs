@@ -11,14 +11,9 @@ use crate::panics::Panics;
 use crate::wire::Inbound;
 use crate::{CloseReason, StreamInfo, TurnInfo};
 
-/// Observes streams. To deny streams, use [`Admission`](crate::Admission).
+/// Notifies your program of streams, requests, responses, ACKs and NACKs, for example for an alert or an audit log.
 ///
-/// The methods run in the task of the stream, in the order of the events. They must not block, because other streams
-/// share the thread. The server logs a warning after a call that took 100 ms or longer. Panics are logged and
-/// have no other effect.
-///
-/// A `Fetch` call is a stream with one request and one response. Calls that are denied before a stream exists are not
-/// reported, for example because the server is not ready or has too many streams.
+/// Implement the methods that you need, and pass your value to [`with_callbacks`](crate::XdsServerBuilder::with_callbacks):
 ///
 /// ```
 /// use portolan_server::{Callbacks, Event, StreamInfo};
@@ -35,6 +30,15 @@ use crate::{CloseReason, StreamInfo, TurnInfo};
 ///     }
 /// }
 /// ```
+///
+/// Callbacks only observe. To deny streams, use [`Admission`](crate::Admission).
+///
+/// The methods run in the task of the stream, in the order of the events. They must not block, because other streams
+/// share the thread. The server logs a warning after a call that took 100 ms or longer. Panics are logged and
+/// have no other effect.
+///
+/// A `Fetch` call counts as a stream with one request and one response. If the server is not ready or has too many streams, it
+/// denies a call before a stream exists, and no callback runs.
 pub trait Callbacks: Debug + Send + Sync {
     /// A stream was opened. Its node is not known yet.
     fn stream_opened(&self, _stream: &StreamInfo) {}

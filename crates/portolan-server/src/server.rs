@@ -17,12 +17,33 @@ use crate::shared::Shared;
 use crate::transport::{Incoming, Lenders, RefusedConnections, Serve, tuned};
 use crate::{StartStatus, StatusRegistry, StreamInfo, XdsServerBuilder};
 
-/// Serves the discovery services from a [`Source`]. Clones share the server.
+/// The gRPC services of xDS, which send the resources of a cache to Envoy and gRPC clients.
 ///
-/// Call [`serve`](Self::serve), or add the [routes](Self::routes) to your own tonic server. The [crate's
-/// documentation](crate) has a complete program.
+/// A `ControlPlane` has one as `plane.xds()`. Without a control plane, pass the reader of a cache to [`builder`](Self::builder).
+/// Then add the services to your tonic server:
 ///
-/// Each stream is a task in the Tokio runtime that received its call.
+/// ```no_run
+/// use std::time::Duration;
+///
+/// use portolan_server::XdsServer;
+/// use portolan_server::tonic::transport::Server;
+/// use portolan_server::transport::{Incoming, shutdown_signal};
+///
+/// async fn serve(xds: &XdsServer) -> Result<(), Box<dyn std::error::Error>> {
+///     let shutdown = xds.drain_after(shutdown_signal());
+///     Server::builder()
+///         .http2_keepalive_interval(Some(Duration::from_secs(30)))
+///         .add_service(xds.ads())
+///         .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
+///         .await?;
+///     Ok(())
+/// }
+/// ```
+///
+/// If your proxies open a stream for each type, use `add_routes` with [`routes`](Self::routes) instead of [`ads`](Self::ads). If xDS
+/// has a port of its own, [`serve`](Self::serve) builds the tonic server for you. [`status`](Self::status) lists the connected nodes.
+///
+/// Clones share the server. Each stream is a task in the Tokio runtime that received its call.
 #[derive(Clone, Debug)]
 pub struct XdsServer(Arc<Shared>);
 

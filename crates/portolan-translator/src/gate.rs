@@ -7,13 +7,9 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 use crate::BoxError;
 use crate::report::difference::{Difference, differences};
 
-/// Checks a snapshot before it is published.
+/// A rule of your own that each snapshot must pass before any proxy gets it.
 ///
-/// Gates run on the blocking pool, within the deadline of the translation. If a gate denies a snapshot, the group keeps
-/// its published snapshot, with its endpoints unless you [let them pass](crate::PublishLoopBuilder::with_endpoints_past_gates).
-///
-/// A snapshot that a gate allows is not always published: the loop also calls gates for a
-/// [validation](crate::Publisher::validate), and to decide whether [endpoints pass](crate::PastDenial) another denial.
+/// Implement the trait, and pass your value to `with_gate` of the control plane's builder. `G` is the key of a node group.
 ///
 /// ```
 /// use portolan_core::{Snapshot, well_known::LISTENER};
@@ -34,6 +30,14 @@ use crate::report::difference::{Difference, differences};
 /// let nothing = Snapshot::empty();
 /// assert!(AtMostOneListener.check(&Proposal::new(&"edge", None, &nothing)).is_ok());
 /// ```
+///
+/// If a gate denies a snapshot, the group keeps its published one. Even its endpoints no longer change, unless you
+/// [let them pass](crate::PublishLoopBuilder::with_endpoints_past_gates).
+///
+/// Gates run on Tokio's blocking pool, and their time counts towards the deadline of the translation.
+///
+/// Do not take a call of `check` as the sign of a publication. Gates also run for a [validation](crate::Publisher::validate), and
+/// for a snapshot that [another gate denies](crate::PastDenial).
 pub trait Gate<G>: Debug + Send + Sync {
     /// Checks the next snapshot of a group. The loop does not call it if the content is equal to the published
     /// snapshot.

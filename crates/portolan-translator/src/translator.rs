@@ -6,7 +6,17 @@ use portolan_core::{GroupKey, SnapshotBuilder};
 
 use crate::tracked::Tracking;
 
-/// An error of any kind.
+/// An error of any kind. Return it from a translator, so that `?` works for your own errors and for those of the snapshot builder.
+///
+/// ```
+/// use std::net::SocketAddr;
+///
+/// use portolan_translator::BoxError;
+///
+/// fn backend(address: Option<&str>) -> Result<SocketAddr, BoxError> {
+///     Ok(address.ok_or("the service has no address")?.parse()?)
+/// }
+/// ```
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The error of a translator for a group that exists, but has no valid model now. Unlike other errors, it lets a cache serve the
@@ -17,46 +27,19 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 #[expect(clippy::exhaustive_structs, reason = "only the command creates it")]
 pub struct Withheld(pub String);
 
-/// Builds the resources of one node group from a model.
+/// A translator builds the resources of one node group from your data. `M` is the type of that data, the *model*, and `G` is the key
+/// of a group.
 ///
-/// A translator is synchronous and pure: the same model and group give the same resources. Do I/O where you build the
-/// model. The loop calls the translator on the blocking pool, for several groups in parallel, but only once at a time
-/// for each group. The exception is a call that has passed its deadline: the loop may then call the translator for the
-/// group again.
+/// Each function of the form `fn(&M, &G, &mut SnapshotBuilder) -> Result<(), E>` is a translator. Implement the trait for a type if
+/// the translator has settings of its own.
 ///
-/// A function can be a translator. Implement the trait for a type if the translator needs more than the model:
+/// Add all resources of the group in each call. The server finds the changes, and removes the resources that you leave out. If the
+/// translator returns an error, the group keeps its last snapshot.
 ///
-/// ```
-/// use portolan_core::{Resource, ResourceError, SnapshotBuilder, well_known::CLUSTER};
-/// use portolan_translator::Translator;
+/// The same model and group must give the same resources, so do I/O where you build the model.
 ///
-/// /// The model: the names of the services.
-/// type Services = Vec<String>;
-///
-/// fn clusters(services: &Services, _group: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
-///     for name in services {
-///         out.insert(Resource::builder(CLUSTER, name, encode(name)))?;
-///     }
-///     Ok(())
-/// }
-///
-/// struct Prefixed(String);
-///
-/// impl Translator<Services, String> for Prefixed {
-///     type Error = ResourceError;
-///
-///     fn translate(
-///         &self,
-///         services: &Services,
-///         group: &String,
-///         out: &mut SnapshotBuilder,
-///     ) -> Result<(), ResourceError> {
-///         let prefixed = services.iter().map(|name| format!("{}{name}", self.0));
-///         clusters(&prefixed.collect(), group, out)
-///     }
-/// }
-/// # fn encode(name: &str) -> Vec<u8> { [&[0x0a, name.len() as u8], name.as_bytes()].concat() }
-/// ```
+/// The control plane calls the translator on Tokio's blocking pool, for several groups in parallel. Two calls for the same group overlap
+/// only if the first one has passed its [deadline](crate::PublishLoopBuilder::with_deadline).
 pub trait Translator<M, G: GroupKey>: Send + Sync + 'static {
     /// The error of a failed translation. `anyhow::Error`, `String` and all other error types convert to it.
     type Error: Into<BoxError>;

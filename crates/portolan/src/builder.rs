@@ -20,8 +20,25 @@ use crate::sources::Sources;
 
 /// Configures and starts a [`ControlPlane`]. Created by [`ControlPlane::builder`].
 ///
-/// Each setting has a default, so you can call `start` at once. The first group of methods adds your own code. The
-/// methods with a closure change the other settings of one part:
+/// Each setting has a default, so you can call [`start`](Self::start) at once. This control plane denies inconsistent snapshots, and
+/// limits the number of streams:
+///
+/// ```
+/// use portolan::{Checks, prelude::*};
+///
+/// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() {
+/// let plane = ControlPlane::builder(NodeCluster::default(), translate)
+///     .with_checks(Checks::strict())
+///     .with_server(|server| server.with_max_streams(20_000))
+///     .start();
+/// # drop(plane);
+/// # }
+/// ```
+///
+/// Add your own code with [`with_callbacks`](Self::with_callbacks), [`with_admission`](Self::with_admission) and
+/// [`with_gate`](Self::with_gate). Four methods take a closure, which changes the settings of one component:
 ///
 /// | method | settings |
 /// |---|---|
@@ -29,33 +46,6 @@ use crate::sources::Sources;
 /// | [`with_server`](Self::with_server) | limits, age of streams, shutdown: [`XdsServerBuilder`] |
 /// | [`with_session`](Self::with_session) | the protocol: references, transitions, TTLs: [`SessionConfig`] |
 /// | [`with_cache`](Self::with_cache) | history and observers of the groups: [`SnapshotCache`] |
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use portolan::prelude::*;
-/// use portolan::server::{Callbacks, CloseReason, StreamInfo};
-///
-/// #[derive(Debug)]
-/// struct PrintClosed;
-///
-/// impl Callbacks for PrintClosed {
-///     fn stream_closed(&self, stream: &StreamInfo, reason: &CloseReason) {
-///         println!("{:?}: {reason}", stream.peer().address());
-///     }
-/// }
-///
-/// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() {
-/// let plane = ControlPlane::builder(NodeId::default(), translate)
-///     .with_callbacks(PrintClosed)
-///     .with_publish_loop(|publish_loop| publish_loop.with_deadline(Duration::from_secs(30)))
-///     .with_server(|server| server.with_max_streams(20_000))
-///     .start();
-/// # drop(plane);
-/// # }
-/// ```
 #[must_use = "the control plane starts with `start`"]
 pub struct ControlPlaneBuilder<M, H: NodeHash, D = ()> {
     cache: SnapshotCache<H>,
@@ -292,7 +282,7 @@ where
         self
     }
 
-    /// Starts the control plane. It serves no clients until you call [`ControlPlane::serve`].
+    /// Starts the publish loop. To serve clients, add `plane.xds().ads()` to your tonic server, or call [`ControlPlane::serve`].
     ///
     /// # Panics
     /// Panics outside of a Tokio runtime, because it spawns the publish loop.

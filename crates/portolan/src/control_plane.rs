@@ -8,32 +8,43 @@ use portolan_translator::{PublishError, Publisher, Reports, Translator};
 
 use crate::ControlPlaneBuilder;
 
-/// A complete control plane: a translator with its publish loop, a snapshot cache, and an xDS server.
+/// A complete control plane, which translates your data to Envoy's resources and serves them.
 ///
-/// A [`NodeHash`] assigns each node to a node group. The publish loop translates a group when its first node connects,
-/// and again after each change of the model. `ControlPlane` only connects the parts. You can also use each part on its
-/// own. Clones share the same parts.
-///
-/// The [crate documentation](crate) has a complete program.
-///
-/// To wait until the nodes have ACKed a change, use [`Publisher::wait`]:
+/// Start it with a [`NodeHash`], which assigns each proxy to a group, and a [`Translator`], which builds the resources of a group. Then
+/// publish your data, the *model*, whenever it changes:
 ///
 /// ```no_run
-/// use std::time::Duration;
+/// use std::net::SocketAddr;
 ///
 /// use portolan::prelude::*;
-/// use portolan::translator::WaitScope;
 ///
-/// # struct Model;
-/// # async fn roll_out(plane: &ControlPlane<Model, String>, model: Model) -> Result<(), Box<dyn std::error::Error>> {
-/// plane.publish(model).await?;
-/// let result = plane.publisher().wait(WaitScope::all(), Duration::from_secs(10)).await?;
-/// for (_, node, outcome) in result.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
-///     println!("{node}: {outcome}");
+/// /// The model: the addresses of one service.
+/// struct Web(Vec<SocketAddr>);
+///
+/// fn translate(web: &Web, _group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+///     out.add(&build::tcp_listener("ingress", "0.0.0.0:10000".parse()?, "web"))?
+///         .add(&build::eds_cluster("web"))?
+///         .add(&build::assignment("web", web.0.iter().copied()))?;
+///     Ok(())
 /// }
-/// # Ok(())
-/// # }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), BoxError> {
+///     let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
+///     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
+///     plane.serve(Incoming::bind("127.0.0.1:18000")?).until(shutdown_signal()).await?;
+///     Ok(())
+/// }
 /// ```
+///
+/// To serve on a tonic server of your own, add `plane.xds().ads()` to it, as the [crate documentation](crate) shows. To wait until the
+/// proxies have ACKed a change, use [`Publisher::wait`].
+///
+/// A task, the *publish loop*, runs the translator for a group when its first node connects, and again after each change of the model.
+/// The loop writes each result to a [`SnapshotCache`](crate::SnapshotCache), which an [`XdsServer`] serves. Clones share all three.
+///
+/// `M` is the model, and `K` the key of a group. Only an [incremental translator](ControlPlaneBuilder::with_incremental_translator)
+/// uses `D`.
 #[derive(Clone, Debug)]
 pub struct ControlPlane<M, K: GroupKey, D = ()> {
     pub(crate) publisher: Publisher<M, K, D>,

@@ -260,27 +260,252 @@ pub use tokio_clock::TokioClock;
 
 // The items of the table "Items by task".
 #[doc(inline)]
-pub use portolan_cache::{LinearCache, MuxCache, OnDemandCache, SnapshotCache};
+pub use portolan_cache::OnDemandCache;
 #[cfg(feature = "consistency")]
 #[doc(inline)]
 pub use portolan_consistency::Checks;
 #[doc(inline)]
-pub use portolan_core::node_hash::{NodeCluster, NodeHash, NodeId};
+pub use portolan_core::node_hash::NodeHash;
 #[doc(inline)]
-pub use portolan_core::{
-    Node, Peer, Resource, ResourceError, Snapshot, SnapshotBuilder, StreamError, well_known,
-};
+pub use portolan_core::{Node, Peer, StreamError, well_known};
 #[doc(inline)]
 pub use portolan_resources::{AddTyped, TypedResource, build};
 #[doc(inline)]
 pub use portolan_server::transport::{Incoming, shutdown_signal};
 #[doc(inline)]
 pub use portolan_server::{
-    Admission, AdmissionRequest, Callbacks, Event, NodeStatus, StreamInfo, XdsServer,
-    XdsServerBuilder,
+    Admission, AdmissionRequest, Callbacks, NodeStatus, StreamInfo, XdsServer, XdsServerBuilder,
 };
 #[doc(inline)]
-pub use portolan_translator::{BoxError, Gate, PublishError, Publisher, Translator, WaitScope};
+pub use portolan_translator::{BoxError, Gate, PublishError, Publisher, WaitScope};
+
+// The usual calls of the next items need crates above their own, so only this crate can compile the examples. Rustdoc appends the
+// documentation of the item itself, which therefore appears under "Details".
+
+/// Serves a large set of resources that change one by one, such as the endpoints from a registry.
+///
+/// ```
+/// use std::sync::Arc;
+///
+/// use portolan::{LinearCache, prelude::*};
+///
+/// let (writer, reader) = LinearCache::new(well_known::ENDPOINT).split();
+/// let xds = XdsServer::builder(Arc::new(reader)).build();
+///
+/// writer.replace_all([build::assignment("web", ["10.0.0.1:80".parse()?]).to_resource()])?;
+/// // Later, for each change:
+/// writer.upsert(build::assignment("web", ["10.0.0.2:80".parse()?]).to_resource())?;
+/// # Ok::<(), BoxError>(())
+/// ```
+///
+/// With a `ControlPlane`, pass the reader to `with_source` of its builder instead.
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_cache::LinearCache;
+
+/// Lets one server take its resources from several caches, for example endpoints from one and all other types from another.
+///
+/// ```
+/// use std::sync::Arc;
+///
+/// use portolan::{LinearCache, MuxCache, prelude::*};
+///
+/// let (snapshot_writer, snapshots) = SnapshotCache::new(NodeCluster::default()).split();
+/// let (endpoint_writer, endpoints) = LinearCache::new(well_known::ENDPOINT).split();
+///
+/// let mut mux = MuxCache::builder();
+/// let snapshots = mux.part("snapshots", Arc::new(snapshots));
+/// let endpoints = mux.part("endpoints", Arc::new(endpoints));
+/// mux.route(well_known::ENDPOINT, [endpoints]).otherwise([snapshots]);
+/// let xds = XdsServer::builder(Arc::new(mux.build())).build();
+/// ```
+///
+/// With a `ControlPlane`, `with_source` of its builder does this for you.
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_cache::MuxCache;
+
+/// Serves the snapshots that you build in a loop of your own, without a `ControlPlane`.
+///
+/// ```
+/// use std::sync::Arc;
+///
+/// use portolan::prelude::*;
+///
+/// let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
+/// let xds = XdsServer::builder(Arc::new(reader)).build();
+///
+/// // Whenever the configuration of the group "edge" changes:
+/// let mut snapshot = Snapshot::builder();
+/// snapshot.add(&build::strict_dns_cluster("web", "web.internal", 80))?;
+/// let _ = writer.set(&"edge".to_owned(), snapshot.build());
+/// # Ok::<(), BoxError>(())
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_cache::SnapshotCache;
+
+/// Gives the same resources to all proxies with the same `--service-cluster`. This suits a fleet of gateways.
+///
+/// ```
+/// use portolan::prelude::*;
+///
+/// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
+/// let builder = ControlPlane::builder(NodeCluster::default(), translate);
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_core::node_hash::NodeCluster;
+
+/// Gives each proxy resources of its own, as sidecars need. The translator then runs once for each proxy.
+///
+/// ```
+/// use portolan::prelude::*;
+///
+/// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
+/// let builder = ControlPlane::builder(NodeId::default(), translate);
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_core::node_hash::NodeId;
+
+/// One cluster, listener or other message, ready to be sent to clients.
+///
+/// `out.add(&message)` creates resources for you. Build one yourself if you already have the encoded message:
+///
+/// ```
+/// use portolan::prelude::*;
+///
+/// fn add_cluster(name: &str, encoded: Vec<u8>, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+///     out.insert(Resource::builder(well_known::CLUSTER, name, encoded))?;
+///     Ok(())
+/// }
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_core::Resource;
+
+/// The reason why a resource cannot be added to a snapshot, usually a missing or repeated name. A translator returns it with `?`.
+///
+/// ```
+/// use portolan::prelude::*;
+///
+/// fn add_services(names: &[&str], out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+///     for name in names {
+///         out.add(&build::eds_cluster(*name))?;
+///     }
+///     Ok(())
+/// }
+///
+/// let result = add_services(&["web", "web"], &mut Snapshot::builder());
+/// assert!(matches!(result, Err(ResourceError::Duplicate { .. })));
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_core::ResourceError;
+
+/// The complete configuration that a group of proxies should have.
+///
+/// A `ControlPlane` builds snapshots with your translator. Build one yourself to pass it to `set` of a `SnapshotCache`'s writer:
+///
+/// ```
+/// use portolan::prelude::*;
+///
+/// let mut out = Snapshot::builder();
+/// out.add(&build::tcp_listener("ingress", "0.0.0.0:10000".parse()?, "web"))?
+///     .add(&build::strict_dns_cluster("web", "web.internal", 80))?;
+/// let snapshot = out.build();
+/// assert_eq!(snapshot.len(), 2);
+/// # Ok::<(), BoxError>(())
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_core::Snapshot;
+
+/// Receives the resources of one node group. A translator gets one as `out`, and passes each of Envoy's messages to `add`.
+///
+/// ```
+/// use std::net::SocketAddr;
+///
+/// use portolan::prelude::*; // `add` comes from the trait `AddTyped`
+///
+/// struct Web(Vec<SocketAddr>);
+///
+/// fn translate(web: &Web, _group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+///     out.add(&build::eds_cluster("web"))?
+///         .add(&build::assignment("web", web.0.iter().copied()))?;
+///     Ok(())
+/// }
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_core::SnapshotBuilder;
+
+/// An ACK, a NACK or another step of the protocol on one stream. Match the events that you need in `Callbacks::event`.
+///
+/// ```
+/// use portolan::{Callbacks, Event, StreamInfo};
+///
+/// #[derive(Debug)]
+/// struct PrintNacks;
+///
+/// impl Callbacks for PrintNacks {
+///     fn event(&self, stream: &StreamInfo, event: &Event) {
+///         if let Event::Nacked { type_url, message, .. } = event {
+///             eprintln!("stream {} NACKed {type_url}: {message}", stream.id());
+///         }
+///     }
+/// }
+/// ```
+///
+/// A *session* is the state of the protocol for one stream.
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_server::Event;
+
+/// Your code that turns your data into Envoy's resources. Pass it to `ControlPlane::builder`.
+///
+/// ```
+/// use std::net::SocketAddr;
+///
+/// use portolan::prelude::*;
+///
+/// /// Your data: the addresses of one service.
+/// struct Web(Vec<SocketAddr>);
+///
+/// struct Gateway {
+///     address: SocketAddr,
+/// }
+///
+/// impl Translator<Web, String> for Gateway {
+///     type Error = BoxError;
+///
+///     fn translate(&self, web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+///         out.add(&build::tcp_listener("ingress", self.address, "web"))?
+///             .add(&build::eds_cluster("web"))?
+///             .add(&build::assignment("web", web.0.iter().copied()))?;
+///         Ok(())
+///     }
+/// }
+///
+/// let gateway = Gateway { address: "0.0.0.0:10000".parse()? };
+/// let builder = ControlPlane::builder(NodeCluster::default(), gateway);
+/// # Ok::<(), BoxError>(())
+/// ```
+///
+/// # Details
+#[doc(inline)]
+pub use portolan_translator::Translator;
 
 /// The items that every control plane uses.
 pub mod prelude {

@@ -4,7 +4,9 @@ use std::time::Duration;
 use portolan_cache::Clock;
 use tokio::time::{Instant, sleep};
 
-/// The clock of a Tokio runtime, for [`Resolutions`](portolan_cache::Resolutions).
+/// Gives an [`OnDemandCache`](crate::OnDemandCache) the timers for the deadlines and retries of its lookups.
+///
+/// The caches depend on no runtime, so you pass this clock when you start the task that runs your resolver:
 ///
 /// ```no_run
 /// use portolan::TokioClock;

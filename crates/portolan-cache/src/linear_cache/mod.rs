@@ -19,39 +19,26 @@ pub use self::reader::LinearCacheReader;
 use self::store::Store;
 pub use self::writer::LinearCacheWriter;
 
-/// A cache for resources of one type, which are the same for all nodes. Call [`split`](Self::split) to get its writer
-/// and reader.
+/// This cache has resources of one type, which are the same for all nodes. [`split`](Self::split) returns a writer for your program,
+/// and a reader for the server.
 ///
-/// Use it for large sets of resources that change one by one, such as endpoints, secrets or virtual hosts. The cost of
-/// a change depends only on the change itself, and only streams with a subscription to a changed name or to a wildcard
-/// are woken.
-///
-/// The published snapshots contain only this type ([`SnapshotBuilder::cover_only`](portolan_core::SnapshotBuilder::cover_only)).
-/// Requests for other types on the same stream are not answered.
+/// Clients receive no response before the first write, so start with all resources. The cost of a later write depends on the changed
+/// resources and their subscribers, and not on the size of the cache. To change several resources at once, use a batch:
 ///
 /// ```
-/// use portolan_cache::LinearCache;
-/// use portolan_core::{Resource, ResourceError, well_known::ENDPOINT};
+/// use portolan_cache::LinearCacheWriter;
+/// use portolan_core::{ResourceBuilder, ResourceError};
 ///
-/// let (writer, reader) = LinearCache::new(ENDPOINT).split();
-/// let endpoint = |name: &str, body: &'static [u8]| Resource::builder(ENDPOINT, name, body);
-///
-/// // The first write publishes, so start with all resources. Before it, clients receive no response.
-/// assert!(writer.resources().is_none());
-/// let first = writer.replace_all([endpoint("a", b"1"), endpoint("b", b"1")])?;
-///
-/// // Afterwards, change one resource or several at once.
-/// let second = writer.upsert(endpoint("a", b"2"))?;
-/// assert_eq!(second.generation(), first.generation().next());
-/// let third = writer.batch(|edit| {
-///     edit.upsert(endpoint("c", b"1"))?.remove("b");
-///     Ok::<_, ResourceError>(())
-/// })?;
-/// assert_eq!(third.generation(), second.generation().next());
-/// assert_eq!(writer.len(), 2);
-/// # drop(reader);
-/// # Ok::<(), ResourceError>(())
+/// fn replace(writer: &LinearCacheWriter, old: &str, new: ResourceBuilder) -> Result<(), ResourceError> {
+///     writer.batch(|edit| {
+///         edit.upsert(new)?.remove(old);
+///         Ok::<_, ResourceError>(())
+///     })?;
+///     Ok(())
+/// }
 /// ```
+///
+/// A server with only this cache does not answer requests for other types. A [`MuxCache`](crate::MuxCache) combines it with other caches.
 #[derive(Debug)]
 #[must_use]
 pub struct LinearCache {

@@ -28,63 +28,33 @@ pub use self::plan::PartId;
 use self::shared::Shared;
 use self::view::MuxView;
 
-/// Combines several [`Source`]s. Each type comes from one source or from the union of several. These sources are its *parts*.
-/// Publishers write to the parts, since this cache stores no data of its own. Clones share the parts.
+/// This cache combines several [`Source`]s, its *parts*. Each resource type comes from one part, or from the union of several.
 ///
-/// Any source can be a part: a cache of this crate, your own source, or another `MuxCache`.
+/// Start with [`builder`](Self::builder). A part can be the reader of a cache, a source of your own, or another `MuxCache`. You write
+/// to the parts, since this cache stores no resources itself. Clones share the parts.
 ///
-/// ```
-/// use std::sync::Arc;
-/// use std::task::Waker;
+/// # Before the first write
 ///
-/// use portolan_cache::{LinearCache, MuxCache, SnapshotCache};
-/// use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
-/// use portolan_core::{Node, NodeId, Peer, Resource, Snapshot, Source};
-///
-/// let (config, config_reader) = SnapshotCache::new(NodeId::default()).split();
-/// let (endpoints, endpoints_reader) = LinearCache::new(ENDPOINT).split();
-///
-/// let mut mux = MuxCache::builder();
-/// let by_group = mux.part("config", Arc::new(config_reader));
-/// let by_name = mux.part("endpoints", Arc::new(endpoints_reader));
-/// mux.otherwise([by_group]).route(ENDPOINT, [by_name]);
-/// let mux = mux.build();
-///
-/// let view = mux.open(&Arc::new(Node::new("edge-1")), &Peer::unknown(), Waker::noop().clone())?;
-/// endpoints.upsert(Resource::builder(ENDPOINT, "web", &b"10.0.0.1"[..]))?;
-/// let publication = view.load().expect("a part has a publication");
-/// assert_eq!(publication.snapshot().set(&ENDPOINT).map(|set| set.len()), Some(1));
-/// assert!(publication.snapshot().set(&CLUSTER).is_none(), "no clusters are published");
-/// # drop(config);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-///
-/// # Types without data
-///
-/// Clients keep their resources of a type until its part has published a snapshot that contains the type. For a union,
-/// all parts must have published one, because clients would otherwise delete the resources of the missing parts. The
-/// same applies if the data of a part is deleted later. [`View::load`] returns `None` if no part has a publication.
+/// Clients get no response for a type until its part has published that type, so they keep the resources that they have. A union
+/// waits for all of its parts, because clients would otherwise delete the resources of the late part. Clients also keep their resources
+/// if you clear a part later.
 ///
 /// # Unions
 ///
 /// If several parts have a resource with the same name, the first part takes precedence. If the contents differ, this
-/// is a clash, which a [`ClashObserver`] can report. Streams that see the same data share one merged set, which is
-/// updated incrementally.
+/// is a clash, which a [`ClashObserver`] can report. A union has a label if all of its parts have the same one.
 ///
-/// The type has a label if all of its parts have the same one.
+/// # The order of writes
 ///
-/// # Publications
+/// If you write endpoints to one part and then a cluster to another, no stream sees the cluster without its endpoints. This guarantee
+/// does not hold while writes follow each other without a pause.
 ///
-/// Generations are specific to each stream. The generation increases when a part that the stream uses has a new
-/// publication or was cleared. A stream reads a consistent state of all parts. If you write endpoints to one part and then a
-/// cluster to another, no stream sees the cluster without its endpoints. This guarantee does not hold while writes follow each
-/// other without a pause.
+/// # For implementers of a source
 ///
-/// A part receives the events that concern it, with its own generations. Subscriptions and deliveries are passed to all
-/// parts of the type, with the version of the response. Settlements are passed to all parts that the stream uses. A
-/// stream only settles when all types are ACKed or NACKed, so one slow type delays the settlement for all parts. A NACK
-/// is only reported to the parts of its type. Deliveries for a publication are dropped after more than 256 later ones
-/// without a settlement.
+/// The [`View`] of a part receives the subscriptions, ACKs and NACKs for the types of that part, with the part's own numbers of
+/// publications. A stream *settles* when its client has ACKed or NACKed all types. All parts that the stream uses are notified then, so
+/// one slow type delays that notice for all parts. Until then, the cache remembers 256 publications, and does not report the answers to
+/// older ones.
 #[derive(Clone)]
 pub struct MuxCache {
     shared: Arc<Shared>,

@@ -27,14 +27,12 @@ pub use self::reader::SnapshotCacheReader;
 use self::store::Store;
 pub use self::writer::SnapshotCacheWriter;
 
-/// A cache with one snapshot for each node group. Call [`split`](Self::split) to get its writer and reader.
+/// This cache has one snapshot for each node group. [`split`](Self::split) returns a writer for your program, and a reader for the server.
 ///
-/// The [`NodeHash`] determines the group of each node. Groups need no declaration: a group exists while it has a
-/// snapshot or open streams.
+/// The [`NodeHash`] determines the group of each node. Groups need no declaration: a group exists while it has a snapshot or open
+/// streams. Until a group has a snapshot, its clients get no response, and keep the resources that they have.
 ///
-/// A publication wakes only the streams that subscribe to a changed resource, and those in a transition. A stream with
-/// more than 1,024 names of a type, or with more than 32 that are over half of the type, counts as subscribed to all of
-/// them. A stream that subscribes to all clusters is also woken by each change of listeners and routes.
+/// To build snapshots only for the groups that have nodes, add an observer:
 ///
 /// ```
 /// use std::sync::Arc;

@@ -3,7 +3,9 @@
 use super::NodeHash;
 use crate::{Locality, Node, Peer, StreamError};
 
-/// Each node has a group of its own. The key is the node's id.
+/// This node hash uses `node.id` as the key of the group, so each node has a group of its own. It denies a node without an id.
+///
+/// A client can claim any id. If groups have secrets, compare the id with the [`Peer`] in an admission check.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct NodeId;
@@ -21,7 +23,7 @@ impl NodeHash for NodeId {
     }
 }
 
-/// The nodes of a cluster form a group. The key is the cluster's name.
+/// This node hash uses `node.cluster` of the client's bootstrap as the key of the group. It denies a node without a cluster.
 ///
 /// ```
 /// use portolan_core::node_hash::NodeCluster;
@@ -32,6 +34,8 @@ impl NodeHash for NodeId {
 /// assert_eq!(hash.key(&node, &Peer::unknown())?, "edge");
 /// # Ok::<(), portolan_core::StreamError>(())
 /// ```
+///
+/// A client can claim any cluster. If groups have secrets, compare the cluster with the [`Peer`] in an admission check.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct NodeCluster;

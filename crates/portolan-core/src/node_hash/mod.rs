@@ -62,12 +62,10 @@ pub fn group_name<K: GroupKey>(key: &K) -> String {
     text.map_or_else(|| format!("{key:?}"), Clone::clone)
 }
 
-/// Assigns a node to a group. All nodes of a group receive the same snapshot.
+/// Assigns each node to a group. All nodes of a group receive the same snapshot.
 ///
-/// The server calls it once per stream. The node is the client's own claim, while the peer is verified by the
-/// transport.
-///
-/// The [module](crate::node_hash) has implementations for common cases. You can also write your own:
+/// A node hash is the first argument of `ControlPlane::builder` and of `SnapshotCache::new`. Most programs pass [`NodeCluster`],
+/// [`NodeId`], or another one of the [module](crate::node_hash). To group nodes by a rule of your own, implement the trait:
 ///
 /// ```
 /// use portolan_core::{Node, NodeHash, Peer, StreamError};
@@ -87,6 +85,8 @@ pub fn group_name<K: GroupKey>(key: &K) -> String {
 ///     }
 /// }
 /// ```
+///
+/// The server calls the node hash once per stream. The node is the client's own claim, while the transport has verified the peer.
 pub trait NodeHash: Debug + Send + Sync + 'static {
     /// The type that identifies a group.
     type Key: GroupKey;

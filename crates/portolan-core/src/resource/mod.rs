@@ -26,20 +26,10 @@ use crate::digest::Digest;
 use crate::well_known::{ROUTE, VIRTUAL_HOST};
 use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Version};
 
-/// One named, versioned and encoded resource. Immutable and cheap to clone.
+/// A resource is an encoded message with its type, its name and a version. It is immutable, and cheap to clone.
 ///
-/// A resource is encoded only once, when it is built. One buffer contains the entry for delta responses. The end of
-/// this entry is the entry for SotW responses, and the end of that one is the body:
-///
-/// ```text
-/// delta entry  [ key len | version  name  aliases  | key len | type URL  key len | body ]
-/// SotW entry                                        [ key len | type URL  key len | body ]
-/// ```
-///
-/// The version is a hash of the body and aliases (but not of the TTL), unless you set your own.
-///
-/// A set can also contain an error in place of a resource, see [`failed`](Self::failed), or a name that is still being
-/// looked up, see [`pending`](Self::pending). Such an entry has a name but no body, and is not part of a wildcard.
+/// The version is a hash of the encoded message and the aliases, unless you set your own. So clients do not receive a resource
+/// again just because you have built it again:
 ///
 /// ```
 /// use portolan_core::{Resource, well_known};
@@ -49,9 +39,17 @@ use crate::{Facts, Name, References, ResourceError, ResourceFailure, TypeUrl, Ve
 /// assert_eq!(a.version(), same.version());
 /// # Ok::<(), portolan_core::ResourceError>(())
 /// ```
+///
+/// Two special values have a name but no message: [`failed`](Self::failed) is an error for the clients that request this name, and
+/// [`pending`](Self::pending) marks a name that is still being looked up. A wildcard subscription includes neither.
 #[derive(Clone)]
 pub struct Resource(Arc<Inner>);
 
+// A resource is encoded only once, when it is built. One buffer contains the entry for delta responses. The end of
+// this entry is the entry for SotW responses, and the end of that one is the body:
+//
+// delta entry  [ key len | version  name  aliases  | key len | type URL  key len | body ]
+// SotW entry                                        [ key len | type URL  key len | body ]
 pub(crate) struct Inner {
     extras: Option<Box<Extras>>,
     /// The last validator that found no fault in the resource, or 0.

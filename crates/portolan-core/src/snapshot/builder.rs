@@ -8,7 +8,14 @@ use crate::{
     TypeUrl, ValueId, Version,
 };
 
-/// A [`Snapshot`] under construction.
+/// Collects the resources for a [`Snapshot`]. Outside of a translator, get one from [`Snapshot::builder`], and finish with
+/// [`build`](Self::build).
+///
+/// | to add | call |
+/// |---|---|
+/// | one of Envoy's messages | `out.add(&cluster)?`, with the trait `AddTyped` from the prelude of `portolan` |
+/// | bytes that you have encoded yourself | [`insert`](Self::insert) with [`Resource::builder`] |
+/// | a resource that replaces one with the same name | [`upsert`](Self::upsert) |
 ///
 /// An error leaves the builder as it was before the call.
 #[derive(Debug)]

@@ -19,11 +19,9 @@ pub use self::referrers::Referrer;
 use self::referrers::Referrers;
 use crate::{Lookup, References, ResourceSet, SourceId, TypeUrl, ValueId, Version};
 
-/// The resources of a node group. Immutable and cheap to clone.
+/// A snapshot holds the resources of one node group, with a set for each type. It is immutable, and cheap to clone.
 ///
-/// By default, a snapshot contains all types. Types without resources are empty, so clients delete their resources of
-/// these types. With [`SnapshotBuilder::cover_only`], you can restrict it to some types, and clients keep the resources of
-/// all others. Clients also keep all their resources while a group has no snapshot.
+/// Clients delete the listeners and clusters that a snapshot lacks. This also applies if you add no resource of a type at all:
 ///
 /// ```
 /// use portolan_core::{Resource, Snapshot, well_known::{CLUSTER, LISTENER}};
@@ -35,6 +33,9 @@ use crate::{Lookup, References, ResourceSet, SourceId, TypeUrl, ValueId, Version
 /// assert_eq!(snapshot.set(&LISTENER).map(|set| set.len()), Some(0));
 /// # Ok::<(), portolan_core::ResourceError>(())
 /// ```
+///
+/// To let clients keep the resources of such a type, name the other types in [`SnapshotBuilder::cover_only`]. Clients also keep all
+/// their resources while their group has no snapshot.
 #[derive(Clone)]
 pub struct Snapshot(Arc<Inner>);
 

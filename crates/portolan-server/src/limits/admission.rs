@@ -10,13 +10,9 @@ use portolan_engine::Variant;
 use crate::stream::OpenStreams;
 use crate::{Method, RequestInfo};
 
-/// Checks whether the server accepts a stream.
+/// Decides which clients get a stream. Without an admission check, the server accepts all clients.
 ///
-/// The server calls it once per stream, after the first request, which contains the node. Until the check has returned,
-/// the server sends nothing on the stream and reads no further requests, so the check should be fast. With
-/// [`with_admission_per_request`](crate::XdsServerBuilder::with_admission_per_request) the server also checks each
-/// further request. If the check panics, the server closes the stream. If you [close streams](crate::XdsServer::close_streams) before
-/// this stream has started, the server calls the check a second time.
+/// Implement the trait, and pass your value to [`with_admission`](crate::XdsServerBuilder::with_admission):
 ///
 /// ```
 #[doc = include_str!("../../tests/it/own_node_only.rs")]
@@ -26,6 +22,16 @@ use crate::{Method, RequestInfo};
 /// without a URI, the DNS name. With several such names, or with a malformed `spiffe:` URI, a client has no identity.
 /// Clients must present a certificate if the transport has a certificate authority for them: `TlsFiles::with_client_ca`, or
 /// tonic's `client_ca_root`.
+///
+/// # When the check runs
+///
+/// The server calls the check once per stream, after the first request, which contains the node. Until the check has returned,
+/// the server sends nothing on the stream and reads no further requests, so the check should be fast. With
+/// [`with_admission_per_request`](crate::XdsServerBuilder::with_admission_per_request) the server also checks each
+/// further request. If the check panics, the server closes the stream.
+///
+/// If you call [`close_streams`](crate::XdsServer::close_streams) while an admitted stream still waits for its first response, the
+/// server can check that stream again, because you may just have revoked its client.
 pub trait Admission: Debug + Send + Sync + 'static {
     /// Accepts or denies a stream, or a further request of a stream. You can implement it as an `async fn`.
     ///
@@ -60,7 +66,28 @@ impl<A: Admission> BoxedAdmission for A {
     }
 }
 
-/// The input of an [`Admission`]: a request, and the stream that it belongs to.
+/// The facts by which an [`Admission`] check decides: the client's node, its certificate, and the headers of its call.
+///
+/// ```
+/// use portolan_core::StreamError;
+/// use portolan_server::{Admission, AdmissionRequest};
+///
+/// /// A client may only name the `node.cluster` that is in its certificate.
+/// #[derive(Debug)]
+/// struct OwnClusterOnly;
+///
+/// impl Admission for OwnClusterOnly {
+///     async fn admit(&self, request: AdmissionRequest<'_>) -> Result<(), StreamError> {
+///         let required = format!("spiffe://example.org/{}", request.node().cluster());
+///         if request.peer().identity() != Some(required.as_str()) {
+///             return Err(StreamError::denied("the certificate is not for this cluster"));
+///         }
+///         Ok(())
+///     }
+/// }
+/// ```
+///
+/// To pass a result of the check on to the node hash, such as a tenant from your database, use [`attach`](Self::attach).
 #[derive(Clone, Copy)]
 pub struct AdmissionRequest<'a> {
     pub(crate) service: &'static str,

@@ -7,7 +7,21 @@ use portolan_engine::Variant;
 use crate::Method;
 use crate::limits::stalled_streams::Meter;
 
-/// Information about a stream.
+/// Identifies a stream and its client. Each method of [`Callbacks`](crate::Callbacks) receives one.
+///
+/// ```
+/// use portolan_server::{Callbacks, StreamInfo};
+///
+/// #[derive(Debug)]
+/// struct PrintClients;
+///
+/// impl Callbacks for PrintClients {
+///     fn stream_admitted(&self, stream: &StreamInfo) {
+///         let node = stream.node().map_or("?", |node| node.id());
+///         println!("{node} connected from {:?}", stream.peer().address());
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct StreamInfo {
     id: u64,

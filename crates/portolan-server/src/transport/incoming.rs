@@ -26,24 +26,23 @@ const BACKLOG: i32 = 16_384;
 /// Interval between TCP keepalive probes.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Accepts connections on TCP or on a [Unix socket](Self::bind_unix), for example for tonic's `serve_with_incoming`.
+/// Accepts the connections of clients, on TCP or on a [Unix socket](Self::bind_unix).
 ///
-/// In contrast to tonic's own implementation, it sets `TCP_NODELAY`, uses TCP keepalive, pauses when file descriptors
-/// run out, and can limit the number of connections. You can also [close](Connections::close) its connections.
+/// Pass it to [`XdsServer::serve`](crate::XdsServer::serve), or to `serve_with_incoming_shutdown` of your own tonic server:
 ///
 /// ```no_run
 /// use portolan_server::XdsServer;
-/// use portolan_server::transport::Incoming;
+/// use portolan_server::transport::{Incoming, shutdown_signal};
 ///
 /// # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
-/// let incoming = Incoming::bind("[::]:18000")?.with_max_connections(20_000);
-/// xds.transport()
-///     .add_routes(xds.routes())
-///     .serve_with_incoming(incoming)
-///     .await?;
+/// let incoming = Incoming::bind("127.0.0.1:18000")?;
+/// xds.serve(incoming).until(shutdown_signal()).await?;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// Unlike tonic's own listener, it pauses when file descriptors run out, and [limits](Self::with_max_connections) the number of
+/// connections. It also sets `TCP_NODELAY` and TCP keepalive, and lets you [close](Connections::close) connections.
 #[derive(Debug)]
 #[must_use = "it accepts when it is polled"]
 pub struct Incoming {

@@ -9,7 +9,27 @@ use crate::Reports;
 /// The maximum number of groups in the message of an error.
 const MAX_LISTED: usize = 3;
 
-/// The error of [`Publisher::publish`](crate::Publisher::publish).
+/// The reason why [`Publisher::publish`](crate::Publisher::publish) did not publish a model for all groups.
+///
+/// Usually the translator has failed, or a gate has denied a snapshot. The affected groups keep their last configuration, so a running
+/// control plane reports the error and continues:
+///
+/// ```
+/// use portolan_translator::{PublishError, Publisher};
+///
+/// # struct Model;
+/// async fn apply(publisher: &Publisher<Model, String>, model: Model) {
+///     match publisher.publish(model).await {
+///         Ok(_) => {}
+///         Err(PublishError::NotPublished(reports)) => {
+///             for (group, report) in reports.failed() {
+///                 eprintln!("{group} keeps its configuration: {}", report.outcome);
+///             }
+///         }
+///         Err(error) => eprintln!("{error}"),
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError<G: GroupKey> {

@@ -27,12 +27,35 @@ use crate::{
     Publishing, Reports, Revision, Rollout, WaitError, WaitScope,
 };
 
-/// Passes models to a [`PublishLoop`](crate::PublishLoop). Clones share the same loop.
+/// Passes each new version of your data, the *model*, to the control plane.
 ///
-/// `M` is the model, `G` the group key, and `D` the detail of a change for an
-/// [incremental translator](crate::IncrementalTranslator).
+/// Get one from `plane.publisher()`, and give a clone to the task that watches your data:
 ///
-/// The loop ends when the last publisher is dropped. Keep one as long as new groups can connect.
+/// ```
+/// use portolan_translator::Publisher;
+/// use tokio::sync::mpsc::Receiver;
+///
+/// # struct Model;
+/// async fn forward(mut models: Receiver<Model>, publisher: Publisher<Model, String>) {
+///     while let Some(model) = models.recv().await {
+///         if let Err(error) = publisher.publish(model).await {
+///             eprintln!("{error}");
+///         }
+///     }
+/// }
+/// ```
+///
+/// | method | returns |
+/// |---|---|
+/// | [`update`](Self::update) | at once |
+/// | [`publish`](Self::publish) | when the groups have their new snapshots, or with the error of the translator or a gate |
+/// | [`wait`](Self::wait), after either | when the connected nodes have ACKed or NACKed the change, or at your deadline |
+///
+/// `M` is the model, and `G` the key of a node group. Only an [incremental translator](crate::IncrementalTranslator) uses `D`, which
+/// describes a change.
+///
+/// Clones share one [`PublishLoop`](crate::PublishLoop), the task that runs the translator. The loop ends when the last publisher is
+/// dropped, so keep one for as long as nodes can connect.
 pub struct Publisher<M, G: GroupKey, D = ()> {
     pub(crate) inbox: watch::Sender<Inbox<M, G, D>>,
     /// Held from the read of the model to its replacement, so that an edit loses no update. The loop never takes it.

@@ -33,17 +33,8 @@ const MAX_BASELINES: usize = 64;
 
 /// A [health check](crate::steering::RolloutPlan::with_health_check) that fails if the canaries have more errors than the other nodes.
 ///
-/// It reads the [load reports](LoadReports) of this replica, and compares:
-///
-/// - the share of failed requests, in all clusters together and in each one. A connection failure and a status of 500 or more are errors.
-/// - the share of requests that never finish, for example because their clients time out first.
-/// - the number of upstream requests, in proportion to the usual traffic of each node. A response that the proxy creates itself is in
-///   no report, so a missing route or a cluster without endpoints only lowers this number.
-///
-/// Reports show neither a status below 500 from a backend, nor a TCP proxy that leads to a closed port. Envoy reports nothing at all for
-/// `ORIGINAL_DST` clusters, so the log and the fleet page have a warning if the nodes have one.
-///
-/// Each call takes two intervals of the reports, and at most the [longest wait](Self::with_max_wait). Clones share the reports.
+/// Use it to stop the rollout of a change that proxies ACK, but that makes requests fail. Add the check to the plan of the rollout,
+/// and let it follow the load that the proxies report:
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -66,6 +57,18 @@ const MAX_BASELINES: usize = 64;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// It reads the [load reports](LoadReports) of this replica, and compares:
+///
+/// - the share of failed requests, in all clusters together and in each one. A connection failure and a status of 500 or more are errors.
+/// - the share of requests that never finish, for example because their clients time out first.
+/// - the number of upstream requests, in proportion to the usual traffic of each node. A response that the proxy creates itself is in
+///   no report, so a missing route or a cluster without endpoints only lowers this number.
+///
+/// Reports show neither a status below 500 from a backend, nor a TCP proxy that leads to a closed port. Envoy reports nothing at all for
+/// `ORIGINAL_DST` clusters, so the log and the fleet page have a warning if the nodes have one.
+///
+/// Each call takes two intervals of the reports, and at most the [longest wait](Self::with_max_wait). Clones share the reports.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ErrorRateCheck {

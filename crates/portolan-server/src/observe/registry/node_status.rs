@@ -6,7 +6,25 @@ use portolan_core::{Generation, MissingSecret, Node, Settlement, TypeUrl};
 use super::{Slot, StreamProgress, TypeStatus};
 use crate::StreamInfo;
 
-/// The status of a node, based on its open streams.
+/// The versions that a connected node was sent, and whether it has ACKed or NACKed them.
+///
+/// [`XdsServer::status`](crate::XdsServer::status) has one for each node:
+///
+/// ```
+/// use portolan_server::XdsServer;
+///
+/// fn print_problems(xds: &XdsServer) {
+///     for node in xds.status().nodes() {
+///         if node.is_rejecting() {
+///             println!("{} NACKs a resource", node.id());
+///         } else if !node.is_settled() {
+///             println!("{} has not ACKed the newest snapshot yet", node.id());
+///         }
+///     }
+/// }
+/// ```
+///
+/// The value is a copy, so it does not follow later responses. [`types`](Self::types) has the details for each resource type.
 #[derive(Clone, Debug)]
 pub struct NodeStatus {
     node: Arc<Node>,

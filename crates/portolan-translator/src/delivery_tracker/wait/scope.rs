@@ -2,7 +2,26 @@ use std::collections::BTreeSet;
 
 use portolan_core::GroupKey;
 
-/// The nodes that a [wait](crate::Publisher::wait) includes. Only nodes that are connected when the wait starts count.
+/// Selects the nodes whose ACKs [`Publisher::wait`](crate::Publisher::wait) waits for: all nodes, some groups, or single nodes.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use portolan_translator::{BoxError, Publisher, WaitScope};
+///
+/// # struct Model;
+/// async fn deploy(publisher: &Publisher<Model, String>, model: Model) -> Result<(), BoxError> {
+///     publisher.publish(model).await?;
+///     let edge = WaitScope::groups(["edge".to_owned()]);
+///     let result = publisher.wait(edge, Duration::from_secs(30)).await?;
+///     for (_group, node, outcome) in result.nodes() {
+///         println!("{node}: {outcome}");
+///     }
+///     Ok(())
+/// }
+/// ```
+///
+/// Only nodes that are connected when the wait starts count.
 #[derive(Clone, Debug)]
 pub struct WaitScope<G>(Selection<G>);
 
