@@ -245,3 +245,16 @@ fn a_wrapper_inside_a_typed_struct_is_an_error_unless_envoy_can_skip_it() {
         assert_eq!(wrapped("disabled: true"), [""; 0]);
     }
 }
+
+#[test]
+fn a_quoted_number_has_the_verdict_of_envoy() {
+    let valid = ["5", "+5", "5.0", "1e3", "0x400"];
+    for text in valid
+        .into_iter()
+        .chain(["5\n", " 5", "0o17", "1_000", "0x+4"])
+    {
+        let value = format!("string_value: {text:?}");
+        let report = of_proxy(&[WEB, ("max_connect_attempts", &value)]);
+        assert_eq!(!report.is_denied(), valid.contains(&text), "{text:?}");
+    }
+}

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use portolan_resources::reflect::quoted;
 use prost::encoding::{WireType, encode_varint};
 use prost_reflect::{EnumDescriptor, Kind};
 
@@ -13,9 +14,6 @@ const MAX_NAMES: usize = 12;
 
 /// The length of the longest text that an error shows. A longer one can be a misplaced secret.
 const MAX_SHOWN: usize = 24;
-
-/// Doubles represent all integers up to this one.
-const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
@@ -129,24 +127,17 @@ pub(super) fn string<'n>(node: &'n Node<'_>) -> Result<&'n str, Reason> {
 }
 
 fn boolean(node: &Node<'_>) -> Result<bool, Reason> {
-    let is_one_of = |text: &str, words: [&str; 5]| {
-        let mut words = words.into_iter();
-        words.any(|word| word.eq_ignore_ascii_case(text))
+    let flag = match node.value.untagged() {
+        Value::Bool(value) => Some(*value),
+        Value::Text(text) => quoted::boolean(text),
+        _ => None,
     };
-    match node.value.untagged() {
-        Value::Bool(value) => Ok(*value),
-        Value::Text(text) if is_one_of(text, ["true", "t", "yes", "y", "1"]) => Ok(true),
-        Value::Text(text) if is_one_of(text, ["false", "f", "no", "n", "0"]) => Ok(false),
-        _ => Err(must_be("true or false", node)),
-    }
+    flag.ok_or_else(|| must_be("true or false", node))
 }
 
 fn real(node: &Node<'_>) -> Result<f64, Reason> {
-    let parse = |text: &str| {
-        let text = text.trim_ascii();
-        let number = text.parse().ok();
-        number.or_else(|| Some(with_radix(text)? as f64))
-    };
+    let parse =
+        |text: &str| quoted::real(text).or_else(|| Some(yaml_integer(text.trim_ascii())? as f64));
     let number = match node.value.untagged() {
         Value::Int(number) => Some(f64::from(*number)),
         Value::Number(text) => parse(text),
@@ -160,12 +151,7 @@ fn integer<T>(node: &Node<'_>, min: T, max: T) -> Result<T, Reason>
 where
     T: TryFrom<i128> + std::fmt::Display,
 {
-    let parse = |text: &str| {
-        let is_whole = |number: &f64| number.fract() == 0.0 && number.abs() <= MAX_EXACT;
-        let from_real = || Some(text.parse().ok().filter(is_whole)? as i128);
-        let number = text.parse().ok().or_else(from_real);
-        number.or_else(|| with_radix(text))
-    };
+    let parse = |text: &str| quoted::integer(text).or_else(|| yaml_integer(text));
     let number = match node.value.untagged() {
         Value::Int(number) => Some(i128::from(*number)),
         Value::Number(text) => parse(text),
@@ -176,8 +162,9 @@ where
     number.ok_or_else(|| must_be(&format!("an integer from {min} to {max}"), node))
 }
 
-/// An integer such as `0x1f`. `0o17`, `0b11` and `1_000` are errors for Envoy, but have only one meaning.
-fn with_radix(text: &str) -> Option<i128> {
+/// `0o17`, `0b11` and `1_000` are errors for Envoy, but have only one meaning, and Envoy gets the encoded number. A `TypedStruct`
+/// cannot have them, because Envoy gets its text.
+fn yaml_integer(text: &str) -> Option<i128> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (radix, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),

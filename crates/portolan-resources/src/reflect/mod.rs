@@ -4,6 +4,7 @@ mod fields;
 mod json;
 mod newer_fields;
 mod problem;
+pub mod quoted;
 mod scalar;
 mod schema;
 mod sensitive;

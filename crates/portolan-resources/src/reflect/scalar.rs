@@ -9,6 +9,7 @@ use portolan_types::prost_types::value::Kind;
 use prost::encoding::{WireType, encode_varint};
 
 use super::problem::StructFault::{self, Invalid};
+use super::quoted;
 use super::schema::Field;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -79,37 +80,31 @@ fn text(json: &Kind) -> Result<&str, StructFault> {
 }
 
 fn boolean(json: &Kind) -> Result<bool, StructFault> {
-    let is_one_of = |text: &str, words: [&str; 5]| {
-        let mut words = words.into_iter();
-        words.any(|word| word.eq_ignore_ascii_case(text))
+    let flag = match json {
+        Kind::BoolValue(value) => Some(*value),
+        Kind::StringValue(text) => quoted::boolean(text),
+        _ => None,
     };
-    match json {
-        Kind::BoolValue(value) => Ok(*value),
-        Kind::StringValue(text) if is_one_of(text, ["true", "t", "yes", "y", "1"]) => Ok(true),
-        Kind::StringValue(text) if is_one_of(text, ["false", "f", "no", "n", "0"]) => Ok(false),
-        _ => Err(Invalid("must be true or false")),
-    }
+    flag.ok_or(Invalid("must be true or false"))
 }
 
 fn real(json: &Kind) -> Result<f64, StructFault> {
     let number = match json {
         Kind::NumberValue(number) => Some(*number),
-        Kind::StringValue(text) => text.trim_ascii().parse().ok(),
+        Kind::StringValue(text) => quoted::real(text),
         _ => None,
     };
     number.ok_or(Invalid("must be a number"))
 }
 
 fn integer<T: TryFrom<i128>>(json: &Kind) -> Result<T, StructFault> {
-    let invalid = Invalid("must be an integer in the range of its type");
-    // A string can have an integer that a double cannot represent.
-    let exact = text(json).ok().and_then(|text| text.parse::<i128>().ok());
-    let number = match (exact, real(json)) {
-        (Some(number), _) => number,
-        (None, Ok(number)) if number.fract() == 0.0 => number as i128,
-        _ => return Err(invalid),
+    let number = match json {
+        Kind::NumberValue(number) if number.fract() == 0.0 => Some(*number as i128),
+        Kind::StringValue(text) => quoted::integer(text),
+        _ => None,
     };
-    T::try_from(number).map_err(|_| invalid)
+    let number = number.and_then(|number| T::try_from(number).ok());
+    number.ok_or(Invalid("must be an integer in the range of its type"))
 }
 
 fn choice(field: &Field, json: &Kind) -> Result<i32, StructFault> {
