@@ -231,7 +231,7 @@ impl<'a> Finder<'a> {
         }
         let found_before = self.found.len();
         for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
-            let field = self.encoder.field_of(message, entry);
+            let field = self.encoder.field_of(message, node, entry);
             let field = field.filter(|field| !PASSED_OVER.contains(&field.full_name()));
             let Some(field) = field.filter(|_| !entry.node.is_null()) else {
                 continue;

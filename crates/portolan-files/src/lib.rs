@@ -41,6 +41,7 @@ mod json;
 mod local_references;
 mod locate;
 mod merge;
+mod misplaced;
 mod parse;
 mod place;
 mod placeholders;

@@ -31,25 +31,25 @@ static SUCCESSORS: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
 });
 
 /// The reason for a key that is no field of its message, and that can be a secret.
-pub(crate) fn secret_field(message: &MessageDescriptor, key: &str) -> String {
+pub(crate) fn secret_field(message: &MessageDescriptor, key: &str, place: Option<&str>) -> String {
     format!(
         "{} has no such field{}",
         message.full_name(),
-        field_hint(message, key)
+        field_hint(message, key, place)
     )
 }
 
 /// The reason for a key that is no field of its message.
-pub(crate) fn field(message: &MessageDescriptor, key: &str) -> String {
+pub(crate) fn field(message: &MessageDescriptor, key: &str, place: Option<&str>) -> String {
     format!(
         "{} has no field {key:?}{}",
         message.full_name(),
-        field_hint(message, key)
+        field_hint(message, key, place)
     )
 }
 
-/// The end of the reason for an unknown field. It quotes only names of the schema.
-fn field_hint(message: &MessageDescriptor, key: &str) -> String {
+/// The end of the reason for an unknown field. It quotes only names of the schema. `place` is a nearby one that has this field.
+fn field_hint(message: &MessageDescriptor, key: &str, place: Option<&str>) -> String {
     if let Some((name, _value)) = key.split_once(':')
         && message
             .fields()
@@ -66,7 +66,15 @@ fn field_hint(message: &MessageDescriptor, key: &str) -> String {
     };
     let fields = message.fields();
     let near = fields.filter_map(|field| Some((edits(field.name())?, field.name().to_owned())));
-    let hint = match near.min() {
+    let nearest = near.min();
+    match (place, &nearest) {
+        (Some(place), None) => return format!("; it belongs {place}"),
+        (Some(place), Some((_, name))) => {
+            return format!("; did you mean {name:?}? Otherwise it belongs {place}");
+        }
+        (None, _) => {}
+    }
+    let hint = match nearest {
         Some((_, name)) => format!("; did you mean {name:?}?"),
         None if key.starts_with("x-") || key.starts_with(['.', '_']) => {
             "; write `!ignore` before a key that only holds anchors".to_owned()

@@ -16,6 +16,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use self::scalar::{Reason, scalar, wire_type};
 pub(crate) use self::well_known::typed_struct;
 use crate::local_references::LocalReferences;
+use crate::misplaced::{StrayKey, field_named};
 use crate::placeholders::Placeholders;
 use crate::problem::{Problems, Severity};
 use crate::redact::{has_sensitive_field, is_sensitive};
@@ -78,7 +79,7 @@ impl<'a> Encoder<'a> {
         let start = out.len();
         let mut encoded: Vec<(FieldDescriptor, Range<usize>)> = Vec::new();
         for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
-            let Some(field) = self.field_of(message, entry) else {
+            let Some(field) = self.field_of(message, node, entry) else {
                 if self.is_dump {
                     let value = self.json(&entry.node).encode_to_vec();
                     self.dropped.push((entry.key.to_string(), value));
@@ -126,23 +127,34 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    /// The field that a key names, in either form of its name.
+    /// The field that an entry of the object names. Reports an unknown one.
     pub(crate) fn field_of(
         &mut self,
         message: &MessageDescriptor,
+        object: &Node<'_>,
         entry: &Entry<'_>,
     ) -> Option<FieldDescriptor> {
-        let field = message.get_field_by_name(&entry.key);
-        let field = field.or_else(|| message.get_field_by_json_name(&entry.key));
+        let field = field_named(message, &entry.key);
         if field.is_none() {
             // In YAML, `{key:abc}` is the name `key:abc` without a value.
             let may_be_secret =
                 self.is_in_secret() || (entry.node.is_null() && has_sensitive_field(message));
+            let stray = StrayKey {
+                key: &entry.key,
+                schema: self.schema,
+                enclosing: &self.enclosing,
+            };
             let reason = || {
-                if may_be_secret {
-                    unknown_names::secret_field(message, &entry.key)
+                // Envoy has written a dump, so its fields are at the right level.
+                let place = if self.is_dump {
+                    None
                 } else {
-                    unknown_names::field(message, &entry.key)
+                    stray.place(message, object)
+                };
+                if may_be_secret {
+                    unknown_names::secret_field(message, &entry.key, place.as_deref())
+                } else {
+                    unknown_names::field(message, &entry.key, place.as_deref())
                 }
             };
             let severity = self.severity_of_unknown();

@@ -202,3 +202,36 @@ fn acme() -> Vec<u8> {
     };
     FileDescriptorSet { file: vec![file] }.encode_to_vec()
 }
+
+#[test]
+fn a_field_at_the_wrong_level_gets_its_place() {
+    let reader = Reader::new().with_default_type("VirtualHost").unwrap();
+    for (route, hint) in [
+        (
+            "route: {cluster: a}, timeout: 5s",
+            r#"it belongs in "route""#,
+        ),
+        ("route: null, cluster: a", r#"it belongs in "route""#),
+        (
+            "redirect: {}, prefixRewrite: /",
+            r#"it belongs in "redirect""#,
+        ),
+        (
+            "route: {retry_policy: {}}, num_retries: 1",
+            r#"it belongs in "route.retry_policy""#,
+        ),
+        (
+            "route: {typed_per_filter_config: {}}",
+            r#"it belongs further out, beside "route""#,
+        ),
+        (
+            "match: {timeout: 5s}",
+            r#"it belongs in "route", not in "match""#,
+        ),
+        ("brand_new: 1", "--descriptors can add it"),
+    ] {
+        let text = format!("name: shop\nroutes: [{{{route}}}]");
+        let errors = errors(&reader, text.as_bytes());
+        assert!(errors[0].ends_with(hint), "{errors:?}");
+    }
+}
