@@ -60,6 +60,15 @@ pub struct Explanation {
     /// Whether the route answers with an error. Mappers of local replies hide the status, but forward no request.
     #[serde(skip)]
     pub(crate) is_denied: bool,
+    /// Whether the filter chain ends TLS.
+    #[serde(skip)]
+    pub(crate) ends_tls: bool,
+    /// Whether a TCP proxy takes the connection.
+    #[serde(skip)]
+    pub(crate) is_tcp: bool,
+    /// The filters whose declaration would end a doubt.
+    #[serde(skip)]
+    pub(crate) doubted_filters: Vec<String>,
     /// The percentage of the requests whose cluster is missing.
     #[serde(skip)]
     pub(crate) missing_share: f64,
@@ -145,6 +154,9 @@ impl Explanation {
             steps: Vec::new(),
             http_filters: Vec::new(),
             is_denied: false,
+            ends_tls: false,
+            is_tcp: false,
+            doubted_filters: Vec::new(),
             missing_share: 0.0,
             settings: UnmodelledFields::default(),
             inputs: FilterInputs::default(),
@@ -237,6 +249,14 @@ impl Explanation {
     /// The result if the unknown parts have no effect.
     pub(crate) fn assumed(&self) -> &Self {
         self.otherwise.as_deref().unwrap_or(self)
+    }
+
+    /// The last place of the way. In a plan, this is the route if the request has one.
+    pub(crate) fn last_place(&self) -> Option<&FieldPlace> {
+        self.steps
+            .iter()
+            .rev()
+            .find_map(|step| step.source.as_ref())
     }
 
     pub(crate) fn cluster_list(&self) -> String {

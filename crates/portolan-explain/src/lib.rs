@@ -56,6 +56,8 @@ pub use explanation::{Explanation, RequestOutcome};
 #[doc(hidden)]
 pub use plan::keeps_all_outcomes;
 pub use plan::{Impact, RequestChange, RequestChangeKind};
+#[doc(hidden)]
+pub use redact::is_credential;
 pub use request::{HttpRequest, InvalidHttpRequest};
 #[doc(hidden)]
 pub use shadowed::ShadowSearch;

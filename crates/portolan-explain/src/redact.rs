@@ -59,7 +59,9 @@ const CREDENTIAL_PARTS: [&str; 11] = [
 /// These count only as whole words of a name, so that `:authority` and `keyword` stay readable.
 const CREDENTIAL_WORDS: [&str; 6] = ["auth", "key", "pass", "pwd", "sid", "sig"];
 
-pub(crate) fn is_credential(name: &str) -> bool {
+/// Whether a header, a parameter or a cookie of this name usually has a secret.
+#[must_use]
+pub fn is_credential(name: &str) -> bool {
     let name = unescape(name).to_ascii_lowercase();
     let mut words = name.split(|letter: char| !letter.is_ascii_alphanumeric());
     CREDENTIAL_PARTS.iter().any(|part| name.contains(part))

@@ -184,7 +184,11 @@ impl HttpRequest {
     }
 
     pub(crate) fn address(&self) -> Option<IpAddr> {
-        self.to_address.or_else(|| parse_address(&self.host))
+        self.to_address.or_else(|| self.url_address())
+    }
+
+    pub(crate) fn url_address(&self) -> Option<IpAddr> {
+        parse_address(&self.host)
     }
 
     /// Empty without TLS, and for an IP address.

@@ -36,6 +36,7 @@ impl Way<'_> {
             let conditions = route.r#match.as_ref().map(|own| own.encode_to_vec());
             let inputs = &mut self.out.inputs;
             inputs.route_match = Some(digest(&conditions));
+            inputs.route = Some(digest(&route.encode_to_vec()));
             inputs.add_name(Part::Route, &route.name);
             inputs.readers.extend(readers_in_routes(routed));
         }
@@ -328,10 +329,8 @@ fn readers_in_routes(routed: &Routed<'_>) -> Vec<OpaqueReader> {
     readers.extend(find(VIRTUAL_HOST.as_str(), &host, "the virtual host"));
     readers.extend(find(ROUTE.as_str(), &table, "the route configuration"));
     if routed.table.has_redirect_predicate {
-        readers.push(OpaqueReader {
-            title: "a predicate of an internal redirect".to_owned(),
-            stage: Stage::BeforeRouter,
-        });
+        let title = "a predicate of an internal redirect".to_owned();
+        readers.push(OpaqueReader::new(title, Stage::BeforeRouter));
     }
     readers
 }

@@ -3,6 +3,8 @@
 //! In a mesh, the kernel redirects connections to one listener, which restores their destination. The evaluator assumes such a
 //! redirection in two cases: no listener has the port of the request, and one has `use_original_dst`; or the request connects
 //! to a listener that restores destinations, and its URL has another port.
+//!
+//! A load balancer puts its own address and port into a PROXY header. The evaluator assumes that these are those of the URL.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -45,6 +47,15 @@ impl Evaluator {
                     && url_port != request.port() =>
             {
                 self.redirect(arrival.listener, address, url_port)
+            }
+            ListenerChoice::One(arrival)
+                if self.listeners[arrival.listener].matches_proxy_header() =>
+            {
+                ListenerChoice::One(Arrival {
+                    address: request.url_address().or(address),
+                    port: url_port,
+                    ..arrival
+                })
             }
             ListenerChoice::Missing => {
                 let mut takers = (0..self.listeners.len())
@@ -113,11 +124,17 @@ impl Evaluator {
     fn listener_at(&self, address: Option<IpAddr>, port: u16) -> ListenerChoice {
         let hands_over = self.listeners.iter().any(|listener| listener.hands_over);
         let mut sockets = Vec::new();
+        let mut compat_sockets = Vec::new();
         for (at, listener) in self.listeners.iter().enumerate() {
             if listener.is_bound || hands_over {
                 let on_port = listener.addresses.iter().filter(|own| own.1 == port);
                 sockets.extend(on_port.map(|(ip, _)| (at, *ip)));
+                let on_port = listener.compat_addresses.iter().filter(|own| own.1 == port);
+                compat_sockets.extend(on_port.map(|(ip, _)| (at, *ip)));
             }
+        }
+        if address.is_some() {
+            sockets.extend(compat_sockets);
         }
         let one = |listener, address| {
             ListenerChoice::One(Arrival {
@@ -135,10 +152,6 @@ impl Evaluator {
             let exact = sockets.iter().find(|(_, ip)| *ip == address);
             return match exact.or_else(|| wildcard(address.is_ipv4())) {
                 Some((at, _)) => one(*at, Some(address)),
-                // An IPv6 socket can also take IPv4 connections.
-                None if address.is_ipv4() && wildcard(false).is_some() => {
-                    ListenerChoice::Ambiguous(port)
-                }
                 None => ListenerChoice::Missing,
             };
         }

@@ -1,5 +1,6 @@
 //! The way of a request through the HTTP filters.
 
+use super::inputs::FilterConfigs;
 use super::way::{Detail, Way};
 use crate::RequestOutcome;
 use crate::model::digest;
@@ -7,6 +8,7 @@ use crate::model::filter_use::{EarlierFilters, FilterUse, Role};
 use crate::model::filters::{ChainedFilter, Overrides};
 use crate::model::intake::Prepared;
 use crate::model::manager::ManagerModel;
+use crate::model::unmodelled::EncodedMessage;
 
 /// The overrides for the requests of one weighted cluster, or for all requests of a route without any.
 #[derive(Default)]
@@ -56,6 +58,15 @@ impl Way<'_> {
         }
         if self.detail == Detail::Settings {
             self.out.inputs.spelling = Some(digest(&(&request.authority, &request.path)));
+            for filter in &manager.filters {
+                let mut levels = alternatives[0].levels.iter();
+                let of_route = levels.find_map(|level| level.get(&filter.name));
+                self.out.inputs.filter_configs.push(FilterConfigs {
+                    name: filter.name.clone(),
+                    own: EncodedMessage(filter.typed_config.clone()),
+                    of_route: of_route.cloned().map(EncodedMessage),
+                });
+            }
             for filter in &manager.upgrade_filters {
                 self.budget.spend(100 * alternatives.len());
                 let used = self.use_of(filter, request, alternatives);

@@ -3,6 +3,7 @@
 use crate::model::digest;
 use crate::model::filter_use::FilterUse;
 use crate::model::readers::OpaqueReader;
+use crate::model::unmodelled::EncodedMessage;
 
 /// Only `plan` computes them.
 #[derive(Clone, Debug, Default)]
@@ -10,12 +11,26 @@ pub(crate) struct FilterInputs {
     pub(crate) names: Vec<PartName>,
     /// The digest of the `match` of the request's route.
     pub(crate) route_match: Option<u64>,
+    /// The digest of the whole route.
+    pub(crate) route: Option<u64>,
+    /// The number of routes in the virtual host.
+    pub(crate) routes_of_host: usize,
+    pub(crate) filter_configs: Vec<FilterConfigs>,
     /// The digest of the authority and the path after normalization, and before the route's rewrite.
     pub(crate) spelling: Option<u64>,
     /// The filters that the same request meets if it asks for an upgrade.
     pub(crate) upgrade_filters: Vec<FilterUse>,
     /// The other parts of the way that can read anything.
     pub(crate) readers: Vec<OpaqueReader>,
+}
+
+/// The configurations of an HTTP filter, so that a plan can show the changed values.
+#[derive(Clone, Debug)]
+pub(crate) struct FilterConfigs {
+    pub(crate) name: String,
+    pub(crate) own: EncodedMessage,
+    /// The most specific override.
+    pub(crate) of_route: Option<EncodedMessage>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

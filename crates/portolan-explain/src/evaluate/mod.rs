@@ -22,7 +22,7 @@ use prost::Message as _;
 pub(crate) use self::arrival::{Arrival, ListenerChoice};
 pub(crate) use self::settings::rewrites_of;
 use self::way::Way;
-pub(crate) use self::way::{Detail, remedy};
+pub(crate) use self::way::{Detail, harmless_flag, remedy};
 use crate::budget::{Budget, CompiledBytes, STEPS_OF_A_REQUEST};
 use crate::model::FieldPlace;
 use crate::model::listener::ListenerModel;
@@ -83,7 +83,8 @@ impl Evaluator {
     }
 
     /// Declares that the HTTP, network and listener filters of this name do not change the filter chain, the route or the
-    /// cluster of a request. Default: the outcome behind a script or another unknown filter is unknown.
+    /// cluster of a request, and do not read the names of routes or of other parts. Default: the outcome behind a script or another
+    /// unknown filter is unknown.
     ///
     /// The evaluator cannot check this, so an answer [names](Explanation::harmless_filters) the declarations that it relies on.
     /// The filter stays active, and [`compare`](Self::compare) reports its change or its loss.
@@ -152,7 +153,9 @@ impl Evaluator {
                 names.extend(clusters.iter().map(|cluster| cluster.name().to_string()));
             }
             let readers = names.iter().flat_map(|name| self.readers_in_cluster(name));
-            readers.max_by_key(|reader| reader.stage)
+            let widest = readers.max_by_key(|reader| reader.stage)?;
+            // It stands for the readers of all clusters, so no declaration of its own filters covers it.
+            Some(OpaqueReader::new(widest.title, widest.stage))
         };
         self.widest_reader.get_or_init(find).clone()
     }

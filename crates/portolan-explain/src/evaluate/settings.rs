@@ -37,7 +37,7 @@ fn add_route(settings: &mut UnmodelledFields, mut route: Route) {
             add_action(settings, action);
         }
         Some(Action::DirectResponse(response)) => {
-            settings.add("direct_response", &response.encode_to_vec());
+            settings.add_message("direct_response", &response);
         }
         Some(Action::Redirect(_)) => {}
         other => route.action = other,
@@ -49,7 +49,7 @@ fn add_route(settings: &mut UnmodelledFields, mut route: Route) {
     name_fields!(settings, route as Route:
         request_headers_to_add, request_headers_to_remove, response_headers_to_add, response_headers_to_remove,
         metadata, decorator, tracing, stat_prefix, request_body_buffer_limit, route_specifiers);
-    settings.add("a rare field of the route", &route.encode_to_vec());
+    settings.add_message("a rare field of the route", &route);
 }
 
 /// The fields that decide about the path or the location. One request shows their result only for its own path.
@@ -99,7 +99,7 @@ fn add_action(settings: &mut UnmodelledFields, mut action: RouteAction) {
         timeout, idle_timeout, flush_timeout, max_stream_duration, max_grpc_timeout, retry_policy, hedge_policy,
         request_mirror_policies, metadata_match, hash_policy, priority, rate_limits, upgrade_configs, internal_redirect_policy,
         early_data_policy, path_rewrite, host_rewrite_specifier, append_x_forwarded_host, cluster_not_found_response_code);
-    settings.add("a rare field of the action", &action.encode_to_vec());
+    settings.add_message("a rare field of the action", &action);
 }
 
 fn add_host(settings: &mut UnmodelledFields, mut host: VirtualHost) {
@@ -109,7 +109,7 @@ fn add_host(settings: &mut UnmodelledFields, mut host: VirtualHost) {
         request_headers_to_add, request_headers_to_remove, response_headers_to_add, response_headers_to_remove,
         retry_policy, hedge_policy, request_mirror_policies, rate_limits, virtual_clusters, metadata,
         include_request_attempt_count, include_attempt_count_in_response, request_body_buffer_limit);
-    settings.add("a rare field of the virtual host", &host.encode_to_vec());
+    settings.add_message("a rare field of the virtual host", &host);
 }
 
 /// The overrides for filters that are not in `http_filters`, such as those of an upgrade or of a cluster.

@@ -10,7 +10,9 @@ use crate::budget::Budget;
 use crate::explanation::{StepCode, WayStep};
 use crate::model::FieldPlace;
 use crate::model::chain::{ChainEnd, ListenerChain};
+use crate::model::filter_use::Role;
 use crate::model::listener::{DESTINATION, ListenerModel};
+use crate::model::sight::Sight;
 use crate::request::quote;
 use crate::{Explanation, HttpRequest, RequestOutcome};
 
@@ -72,6 +74,9 @@ impl<'a> Way<'a> {
             None => {}
         }
         self.connect();
+        if self.detail == Detail::Settings {
+            self.hide_names_from_harmless_filters();
+        }
         if !self.out.harmless_filters.is_empty() {
             let names = self.out.harmless_filters.join(", ");
             self.step(
@@ -87,6 +92,7 @@ impl<'a> Way<'a> {
             }
             let certain = Explanation {
                 reason: Some(doubt),
+                doubted_filters: self.doubted_filters,
                 harmless_filters: out.harmless_filters.clone(),
                 listener: out.listener.clone(),
                 filter_chain: out.filter_chain.clone().filter(|_| self.is_chain_certain),
@@ -158,6 +164,38 @@ impl<'a> Way<'a> {
 
     pub(super) fn end(&mut self, outcome: RequestOutcome, reason: impl Display) {
         (self.out.outcome, self.out.reason) = (outcome, Some(reason.to_string()));
+    }
+
+    fn hide_names_from_harmless_filters(&mut self) {
+        let out = &mut self.out;
+        let mut relied_on = Vec::new();
+        let filters = [
+            &mut out.connection_filters,
+            &mut out.http_filters,
+            &mut out.inputs.upgrade_filters,
+        ];
+        for filter in filters.into_iter().flatten() {
+            if filter.sight == Sight::Names
+                && filter.role != Role::Idle
+                && self.evaluator.is_harmless(&filter.name)
+            {
+                filter.sight = Sight::Settings;
+                relied_on.push(filter.name.clone());
+            }
+        }
+        for reader in &mut out.inputs.readers {
+            if let Some(names) = &reader.filters
+                && names.iter().all(|name| self.evaluator.is_harmless(name))
+            {
+                reader.sight = Sight::Settings;
+                relied_on.extend_from_slice(names);
+            }
+        }
+        for name in relied_on {
+            if !out.harmless_filters.contains(&name) {
+                out.harmless_filters.push(name);
+            }
+        }
     }
 
     fn connect(&mut self) {
@@ -233,6 +271,20 @@ impl<'a> Way<'a> {
             }
             self.doubt(reason);
         }
+        if listener.matches_proxy_header() {
+            let destination = match arrival.address {
+                Some(address) => std::net::SocketAddr::new(address, arrival.port).to_string(),
+                None => format!("port {}", arrival.port),
+            };
+            self.step(
+                "PROXY header",
+                format_args!("assumed to have the destination {destination}"),
+                None,
+            );
+            if choice.chain.is_none() {
+                self.doubt("the filter chain depends on the destination in the PROXY header; put it into the URL, and name the listener with --connect-to");
+            }
+        }
         match choice.chain {
             Some(at) => self.enter(listener, &listener.chains[at]),
             None => self.end(RequestOutcome::NoListener, "no filter chain matches"),
@@ -266,6 +318,7 @@ impl<'a> Way<'a> {
             let reason = format!("the evaluator does not model the network filter {name}");
             self.doubt_filter(name, reason);
         }
+        self.out.ends_tls = content.is_tls;
         match (&content.end, content.is_tls, self.request.is_tls) {
             (ChainEnd::Unmodelled(reason), ..) => self.doubt(reason),
             (ChainEnd::Closed, ..) => {
@@ -278,7 +331,15 @@ impl<'a> Way<'a> {
                 self.end(RequestOutcome::NoListener, "the filter chain has no TLS")
             }
             (ChainEnd::Http(manager), ..) => self.serve(manager),
-            (ChainEnd::Tcp(clusters), ..) => self.forward_to(clusters, None),
+            (ChainEnd::Tcp(clusters), ..) => {
+                self.out.is_tcp = true;
+                if content.is_tls {
+                    self.step("TLS", "ends at Envoy", None);
+                } else if self.request.is_tls {
+                    self.step("TLS", "passes through to the backend", None);
+                }
+                self.forward_to(clusters, None);
+            }
         }
     }
 }
@@ -291,9 +352,13 @@ pub(super) fn named(name: &str) -> Option<String> {
 pub(crate) fn remedy(filters: &[String]) -> String {
     let mut text = "if you know that the way stays the same, add".to_owned();
     for name in filters {
-        text = format!("{text} --harmless-filter {}", quote(name));
+        text = format!("{text} {}", harmless_flag(name));
     }
     text
+}
+
+pub(crate) fn harmless_flag(filter: &str) -> String {
+    format!("--harmless-filter {}", quote(filter))
 }
 
 fn destination_ranges(listener: &ListenerModel) -> Vec<String> {

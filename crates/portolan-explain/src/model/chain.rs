@@ -19,7 +19,7 @@ use super::manager::ManagerModel;
 use super::readers::OpaqueReader;
 use super::sight::Sight;
 use super::unmodelled::UnmodelledFields;
-use super::{FieldPlace, digest, extension_type, private_type};
+use super::{FieldPlace, digest, extension_type, private_type, tuning};
 
 /// The packages of the network filters that can close a connection, but do not choose its destination.
 const KEEP_THE_DESTINATION: &[&str] = &[
@@ -55,6 +55,7 @@ pub(crate) struct ChainContent {
     pub(crate) discovered: Vec<String>,
     pub(crate) end: ChainEnd,
     pub(crate) other_fields: UnmodelledFields,
+    pub(crate) tuning: UnmodelledFields,
     last_filter: Any,
     readers: OnceLock<Vec<OpaqueReader>>,
 }
@@ -99,9 +100,11 @@ impl ListenerChain {
             discovered: Vec::new(),
             end: ChainEnd::Closed,
             other_fields: UnmodelledFields::default(),
+            tuning: UnmodelledFields::default(),
             last_filter: Any::default(),
             readers: OnceLock::new(),
         };
+        tuning::copy_from_chain(&mut content.tuning, &self.config);
         content.other_fields.add_chain(&self.config);
         if let Some(socket) = &self.config.transport_socket {
             let config = socket
@@ -152,7 +155,7 @@ impl ListenerChain {
                     .field(format_args!("filters[{at}].http_connection_manager"));
                 let fields = &mut content.other_fields;
                 fields.add("the source of the last filter", &source);
-                content.end = end(&config, place, snapshot, fields).unwrap_or_else(|| {
+                content.end = end(&config, place, snapshot, content).unwrap_or_else(|| {
                     let reason = format!("the evaluator does not model the network filter {name}");
                     ChainEnd::Unmodelled(reason)
                 });
@@ -244,16 +247,18 @@ fn end(
     config: &Any,
     place: FieldPlace,
     snapshot: &Snapshot,
-    other_fields: &mut UnmodelledFields,
+    content: &mut ChainContent,
 ) -> Option<ChainEnd> {
     if let Ok(mut manager) = config.unpack::<HttpConnectionManager>() {
-        other_fields.add_manager(&mut manager, snapshot);
+        tuning::take_from_manager(&mut content.tuning, &mut manager);
+        content.other_fields.add_manager(&mut manager, snapshot);
         return Some(ChainEnd::Http(Box::new(ManagerModel::new(
             manager, &place, snapshot,
         ))));
     }
-    let proxy = config.unpack::<TcpProxy>().ok()?;
-    other_fields.add_tcp_proxy(proxy.clone());
+    let mut proxy = config.unpack::<TcpProxy>().ok()?;
+    tuning::take_from_tcp_proxy(&mut content.tuning, &mut proxy);
+    content.other_fields.add_tcp_proxy(proxy.clone());
     Some(ChainEnd::Tcp(match proxy.cluster_specifier? {
         ClusterSpecifier::Cluster(name) => vec![(name, 1)],
         ClusterSpecifier::WeightedClusters(all) => all

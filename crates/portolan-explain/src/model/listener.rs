@@ -1,7 +1,7 @@
 //! A listener: its addresses, and the choice of a filter chain.
 
 use std::mem::take;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
@@ -18,7 +18,7 @@ use super::filter_use::FilterUse;
 use super::filters::discovered;
 use super::sight::Sight;
 use super::unmodelled::UnmodelledFields;
-use super::{FieldPlace, digest, extension_type};
+use super::{FieldPlace, digest, extension_type, tuning};
 use crate::HttpRequest;
 
 /// The packages of the listener filters that the evaluator knows, besides the inspectors.
@@ -37,11 +37,15 @@ pub(crate) struct ListenerModel {
     pub(crate) place: FieldPlace,
     /// Only those for TCP.
     pub(crate) addresses: Vec<(IpAddr, u16)>,
+    /// The IPv4 addresses that its IPv6 sockets take because of `ipv4_compat`.
+    pub(crate) compat_addresses: Vec<(IpAddr, u16)>,
     pub(crate) is_bound: bool,
     /// With `use_original_dst`, a redirected connection goes to the listener for its destination, if there is one.
     pub(crate) hands_over: bool,
     /// Whether the chains see the destination that a redirected connection had.
     pub(crate) restores_destination: bool,
+    /// Whether the chains see the destination in a PROXY header.
+    reads_proxy_header: bool,
     /// An API listener, as proxyless gRPC clients have.
     pub(crate) is_api: bool,
     /// The default chain is the last one.
@@ -55,6 +59,7 @@ pub(crate) struct ListenerModel {
     /// The reason why the choice of a chain is unknown for all connections.
     pub(crate) unmodelled: Option<&'static str>,
     pub(crate) other_fields: UnmodelledFields,
+    pub(crate) tuning: UnmodelledFields,
     has_default: bool,
     tls_inspectors: Vec<Inspector>,
     http_inspectors: Vec<Inspector>,
@@ -90,6 +95,7 @@ impl ListenerModel {
             .map(|additional| &additional.address);
         let addresses = [&listener.address].into_iter().chain(further).flatten();
         let addresses = addresses.filter(|_| listener.api_listener.is_none());
+        let compat_addresses = addresses.clone().filter_map(compat_address).collect();
         let addresses = addresses.filter_map(tcp_address).collect();
         let has_default = listener.default_filter_chain.is_some();
         let chains = take(&mut listener.filter_chains).into_iter().enumerate();
@@ -101,9 +107,11 @@ impl ListenerModel {
             .and_then(|deprecated| deprecated.bind_to_port);
         let mut model = Self {
             addresses,
+            compat_addresses,
             is_bound: listener.bind_to_port.or(old_bind).unwrap_or(true),
             hands_over: listener.use_original_dst == Some(true),
             restores_destination: listener.use_original_dst == Some(true),
+            reads_proxy_header: false,
             is_api: listener.api_listener.is_some(),
             chains: chains
                 .map(|(field, chain)| ListenerChain::new(chain, place.field(field)))
@@ -114,6 +122,7 @@ impl ListenerModel {
             unmodelled: (listener.filter_chain_matcher.is_some() || listener.fcds_config.is_some())
                 .then_some("the listener has filter_chain_matcher or fcds_config"),
             other_fields: UnmodelledFields::default(),
+            tuning: UnmodelledFields::default(),
             place,
             has_default,
             tls_inspectors: Vec::new(),
@@ -126,6 +135,7 @@ impl ListenerModel {
                 model.add_filter(&filter, snapshot);
             }
         }
+        tuning::take_from_listener(&mut model.tuning, &mut listener);
         model.other_fields.add_listener(listener);
         model
     }
@@ -148,6 +158,8 @@ impl ListenerModel {
             self.unknown_filters.push(filter.name.clone());
         } else if package == "original_dst" {
             self.add_original_dst();
+        } else if package == "proxy_protocol" {
+            self.reads_proxy_header = true;
         }
         let mut from_ecds = None;
         if let Some(ConfigType::ConfigDiscovery(source)) = &filter.config_type {
@@ -246,6 +258,13 @@ impl ListenerModel {
             chain: chains.left.first().map(|(at, _)| *at).or(default),
             doubt: chains.doubt,
         }
+    }
+
+    /// Whether the destination in a PROXY header can decide about the chain.
+    pub(crate) fn matches_proxy_header(&self) -> bool {
+        let mut matchers = self.chains.iter().map(|chain| &chain.matcher);
+        self.reads_proxy_header
+            && matchers.any(|own| own.destination_port.is_some() || !own.prefix_ranges.is_empty())
     }
 
     /// Whether the ranges contain each destination of this listener, as those of Istio's passthrough chains do.
@@ -371,6 +390,19 @@ fn tcp_address(address: &Address) -> Option<(IpAddr, u16)> {
         return None;
     };
     tcp_socket(socket)
+}
+
+fn compat_address(address: &Address) -> Option<(IpAddr, u16)> {
+    let Some(address::Address::SocketAddress(socket)) = &address.address else {
+        return None;
+    };
+    match tcp_socket(socket).filter(|_| socket.ipv4_compat)? {
+        (IpAddr::V6(own), port) if own.is_unspecified() => {
+            Some((Ipv4Addr::UNSPECIFIED.into(), port))
+        }
+        (IpAddr::V6(own), port) => Some((own.to_ipv4_mapped()?.into(), port)),
+        (IpAddr::V4(_), _) => None,
+    }
 }
 
 pub(super) fn tcp_socket(socket: &SocketAddress) -> Option<(IpAddr, u16)> {

@@ -17,6 +17,7 @@ pub(crate) mod scopes;
 pub(crate) mod sight;
 pub(crate) mod table;
 pub(crate) mod text;
+pub(crate) mod tuning;
 pub(crate) mod unmodelled;
 
 use std::fmt::Display;
@@ -28,7 +29,7 @@ use portolan_types::Any;
 use serde::Serialize;
 
 /// A field of a resource. The path has the form of a consistency finding, so that the command finds its line.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct FieldPlace {
     #[serde(rename = "type")]
     pub(crate) type_url: String,

@@ -45,8 +45,10 @@ const INERT_EXTENSIONS: &[&str] = &[
 const CONTAINERS: [&str; 3] = [
     AGGREGATE_CLUSTER,
     "http.early_header_mutation.header_mutation.v3.HeaderMutation",
-    "upstreams.http.v3.HttpProtocolOptions",
+    PROTOCOL_OPTIONS,
 ];
+
+const PROTOCOL_OPTIONS: &str = "upstreams.http.v3.HttpProtocolOptions";
 
 pub(super) const AGGREGATE_CLUSTER: &str = "clusters.aggregate.v3.ClusterConfig";
 
@@ -123,6 +125,36 @@ const MAX_DEPTH: usize = 100;
 /// The first field of an encoded message that has an opaque part. The first call decodes the schema, so only `plan` makes one.
 pub(crate) fn opaque_field(type_url: &str, body: &[u8]) -> Option<&'static str> {
     first_opaque(type_url, body, 0)
+}
+
+/// The names of the opaque upstream filters of a cluster or a router. `None` if it also has another opaque part.
+pub(crate) fn opaque_filters(type_url: &str, body: &[u8]) -> Option<Vec<String>> {
+    let mut names = Vec::new();
+    for field in named_fields(type_url, body)? {
+        let name = field.name?;
+        if SKIPPED_FIELDS.contains(&name) || !is_opaque(field, 0) {
+            continue;
+        }
+        match (name, field.message?) {
+            ("filters" | "http_filters" | "upstream_http_filters", filter) => {
+                let fields = named_fields(filter, field.content)?;
+                let own = fields.iter().rfind(|own| own.name == Some("name"))?;
+                names.push(String::from_utf8_lossy(own.content).into_owned());
+            }
+            ("typed_extension_protocol_options", entry) => {
+                names.extend(opaque_filters(entry, field.content)?)
+            }
+            ("value", "google.protobuf.Any") => {
+                let options = Any::decode(field.content).ok()?;
+                if private_type(&options) != PROTOCOL_OPTIONS {
+                    return None;
+                }
+                names.extend(opaque_filters(&options.type_url, &options.value)?);
+            }
+            _ => return None,
+        }
+    }
+    Some(names)
 }
 
 fn first_opaque(type_url: &str, body: &[u8], depth: usize) -> Option<&'static str> {

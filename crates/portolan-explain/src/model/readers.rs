@@ -12,7 +12,8 @@ use prost::Message as _;
 use prost::bytes::Bytes;
 
 use super::extension_type;
-use super::opaque::{AGGREGATE_CLUSTER, opaque_field};
+use super::opaque::{AGGREGATE_CLUSTER, opaque_field, opaque_filters};
+use super::sight::Sight;
 
 /// The numbers of `Cluster.cluster_type`, and of an aggregate cluster's `clusters`.
 const CLUSTER_TYPE: u32 = 38;
@@ -23,6 +24,9 @@ pub(crate) struct OpaqueReader {
     /// Such as `local_reply_config of the connection manager`.
     pub(crate) title: String,
     pub(crate) stage: Stage,
+    pub(crate) sight: Sight,
+    /// The names of the upstream filters, if the part consists only of these.
+    pub(crate) filters: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,6 +38,15 @@ pub(crate) enum Stage {
 }
 
 impl OpaqueReader {
+    pub(crate) fn new(title: String, stage: Stage) -> Self {
+        Self {
+            title,
+            stage,
+            sight: Sight::Names,
+            filters: None,
+        }
+    }
+
     /// `owner` is the name of the message for the user.
     pub(crate) fn find(type_url: &str, body: &[u8], owner: &str, stage: Stage) -> Option<Self> {
         let field = opaque_field(type_url, body)?;
@@ -44,7 +57,10 @@ impl OpaqueReader {
             field
         };
         let title = format!("{part} of {owner}");
-        Some(Self { title, stage })
+        Some(Self {
+            filters: opaque_filters(type_url, body),
+            ..Self::new(title, stage)
+        })
     }
 
     pub(crate) fn in_extension(config: &Any, owner: &str) -> Option<Self> {
@@ -62,10 +78,8 @@ impl OpaqueReader {
             }
             let Some(cluster) = snapshot.lookup(&CLUSTER, &Name::canonical(&name)).present() else {
                 // Few clusters have filters, and `plan` names a changed header or rewrite anyway.
-                readers.push(Self {
-                    title: format!("a filter of the external cluster {name}"),
-                    stage: Stage::BeforeRouter,
-                });
+                let title = format!("a filter of the external cluster {name}");
+                readers.push(Self::new(title, Stage::BeforeRouter));
                 continue;
             };
             let body = converted(cluster);

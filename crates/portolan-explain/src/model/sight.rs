@@ -33,6 +33,8 @@ pub(crate) enum Sight {
     Nothing,
     /// The path, the headers, and the metadata of the route.
     Request,
+    /// All settings and metadata, with an effect that the evaluator cannot judge. A script that is declared harmless sees this much.
+    Settings,
     /// The names of the listener, the chain, the virtual host, the route and the filters. Metadata and filter state count too,
     /// because their keys can be the names of filters.
     Names,

@@ -149,10 +149,7 @@ fn settings_of(config: &RouteConfiguration) -> UnmodelledFields {
     name_fields!(settings, rest as RouteConfiguration, " of the route configuration":
         request_headers_to_add, request_headers_to_remove, response_headers_to_add, response_headers_to_remove,
         internal_only_headers, most_specific_header_mutations_wins, request_mirror_policies, vhds, metadata);
-    settings.add(
-        "a rare field of the route configuration",
-        &rest.encode_to_vec(),
-    );
+    settings.add_message("a rare field of the route configuration", &rest);
     settings
 }
 

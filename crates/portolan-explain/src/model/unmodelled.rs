@@ -1,12 +1,14 @@
 //! The fields before the routes whose effect the evaluator does not compute. `plan` reports their changes as gaps.
 //!
 //! Each function removes the fields that are modelled or that no request notices, and keeps the rest. So a new field of
-//! Envoy counts without a line here.
+//! Envoy counts without a line here. `tuning` has already taken its fields out of the messages.
 
+use std::fmt;
 use std::hash::Hash;
 use std::mem::take;
 
 use portolan_core::Snapshot;
+use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::{Address, address};
 use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
@@ -23,7 +25,21 @@ use super::listener::tcp_socket;
 
 /// Digests, each with the name of its part for the user.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UnmodelledFields(Vec<(&'static str, u64)>);
+pub(crate) struct UnmodelledFields {
+    digests: Vec<(&'static str, u64)>,
+    /// The content of the parts that are messages, so that a plan can show their values.
+    messages: Vec<(&'static str, EncodedMessage)>,
+}
+
+/// A part of the configuration. It can have secrets, so its `Debug` output has only the type.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct EncodedMessage(pub(crate) Any);
+
+impl fmt::Debug for EncodedMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.type_url)
+    }
+}
 
 /// Moves fields out of a message, so that a report can name them. A text after the type follows each name.
 macro_rules! name_fields {
@@ -33,7 +49,7 @@ macro_rules! name_fields {
     ($all:ident, $message:ident as $type:ident, $place:literal: $($field:ident),+) => {{$(
         let name = concat!(stringify!($field), $place);
         match $crate::model::unmodelled::take_if_set(&mut $message.$field) {
-            Some($field) => $all.add(name, &$type { $field, ..$type::default() }.encode_to_vec()),
+            Some($field) => $all.add_message(name, &$type { $field, ..$type::default() }),
             None => $all.add_unset(name),
         }
     )+}};
@@ -48,19 +64,37 @@ pub(crate) fn take_if_set<T: Default + PartialEq>(field: &mut T) -> Option<T> {
 
 impl UnmodelledFields {
     pub(crate) fn add(&mut self, name: &'static str, value: &impl Hash) {
-        self.0.push((name, digest(value)));
+        self.digests.push((name, digest(value)));
+    }
+
+    pub(crate) fn add_message<M: prost::Name>(&mut self, name: &'static str, message: &M) {
+        let value = message.encode_to_vec();
+        self.add(name, &value);
+        if !value.is_empty() {
+            let packed = Any {
+                type_url: M::type_url(),
+                value: value.into(),
+            };
+            self.messages.push((name, EncodedMessage(packed)));
+        }
+    }
+
+    /// `None` if the part is unset, or is no message.
+    pub(crate) fn message(&self, name: &str) -> Option<&EncodedMessage> {
+        let (_, message) = self.messages.iter().find(|(own, _)| *own == name)?;
+        Some(message)
     }
 
     pub(crate) fn add_unset(&mut self, name: &'static str) {
-        self.0.push((name, UNSET));
+        self.digests.push((name, UNSET));
     }
 
     /// The parts with different content. A part that only one has counts as unset in the other.
     pub(crate) fn differences(&self, new: &Self) -> Vec<&'static str> {
         let mut names = Vec::new();
         for (one, other) in [(self, new), (new, self)] {
-            for part @ (name, content) in &one.0 {
-                if *content != UNSET && !other.0.contains(part) && !names.contains(name) {
+            for part @ (name, content) in &one.digests {
+                if *content != UNSET && !other.digests.contains(part) && !names.contains(name) {
                     names.push(*name);
                 }
             }
@@ -71,11 +105,15 @@ impl UnmodelledFields {
     /// The parts that both have, with different content. A part that only one has changes the modelled way too.
     pub(crate) fn changed(&self, new: &Self) -> Vec<&'static str> {
         let differs = |(name, old): &&(&str, u64)| {
-            new.0
+            new.digests
                 .iter()
                 .any(|field| field.0 == *name && field.1 != *old)
         };
-        self.0.iter().filter(differs).map(|field| field.0).collect()
+        self.digests
+            .iter()
+            .filter(differs)
+            .map(|field| field.0)
+            .collect()
     }
 
     /// The listener has no chains any more, and of its filters only the inspectors.
@@ -88,15 +126,12 @@ impl UnmodelledFields {
         self.add("the options of an address", &options);
         name_fields!(self, listener as Listener:
             listener_filters, use_original_dst, listener_filters_timeout, continue_on_listener_filters_timeout,
-            per_connection_buffer_limit_bytes, metadata, drain_type, transparent, freebind, socket_options, tcp_keepalive,
-            traffic_direction, connection_balance_config, enable_reuse_port, tcp_backlog_size, ignore_global_conn_limit);
+            metadata, drain_type, transparent, freebind, socket_options, traffic_direction, connection_balance_config,
+            enable_reuse_port, ignore_global_conn_limit);
         self.add("bind_to_port", &listener.bind_to_port.unwrap_or(true));
         let rest = Listener {
             name: String::new(),
             bind_to_port: None,
-            stat_prefix: String::new(),
-            stats_matcher: None,
-            access_log: Vec::new(),
             ..listener
         };
         self.add("the listener's settings", &rest.encode_to_vec());
@@ -111,7 +146,7 @@ impl UnmodelledFields {
             transport_socket: None,
             use_proxy_proto: chain.use_proxy_proto,
             metadata: chain.metadata.clone(),
-            transport_socket_connect_timeout: chain.transport_socket_connect_timeout,
+            transport_socket_connect_timeout: None,
         };
         self.add("the chain's settings", &rest.encode_to_vec());
     }
@@ -136,11 +171,8 @@ impl UnmodelledFields {
                 Some((cluster.name, cluster.metadata_match?.encode_to_vec()))
             }));
         }
-        proxy.stat_prefix.clear();
-        proxy.access_log.clear();
         name_fields!(self, proxy as TcpProxy:
-            idle_timeout, max_connect_attempts, max_downstream_connection_duration, metadata_match, hash_policy,
-            tunneling_config, on_demand);
+            max_connect_attempts, metadata_match, hash_policy, tunneling_config, on_demand);
         self.add(
             "the TCP proxy's settings",
             &(proxy.encode_to_vec(), subsets),
@@ -183,10 +215,10 @@ impl UnmodelledFields {
         self.add("upgrade_configs", &upgrades.collect::<Vec<_>>());
         name_fields!(self, rest as HttpConnectionManager:
             codec_type, common_http_protocol_options, http_protocol_options, http2_protocol_options,
-            max_request_headers_kb, stream_idle_timeout, request_timeout, use_remote_address,
+            max_request_headers_kb, use_remote_address,
             xff_num_trusted_hops, original_ip_detection_extensions, early_header_mutation_extensions,
-            internal_address_config, forward_client_cert_details, local_reply_config, tracing,
-            http3_protocol_options, request_headers_timeout, drain_timeout, delayed_close_timeout, server_name,
+            internal_address_config, forward_client_cert_details, local_reply_config,
+            http3_protocol_options, server_name,
             server_header_transformation, scheme_header_transformation, via, add_user_agent, skip_xff_append,
             generate_request_id, preserve_external_request_id, always_set_request_id_in_response, request_id_extension,
             set_current_client_cert_details, proxy_100_continue, append_x_forwarded_port, typed_header_validation_config);
@@ -199,9 +231,6 @@ impl UnmodelledFields {
             strip_matching_host_port: false,
             strip_port_mode: None,
             strip_trailing_host_dot: false,
-            stat_prefix: String::new(),
-            access_log: Vec::new(),
-            access_log_options: None,
             ..rest
         };
         self.add("the connection manager's settings", &rest.encode_to_vec());

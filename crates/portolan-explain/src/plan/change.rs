@@ -15,6 +15,9 @@ use crate::{Explanation, HttpRequest};
 pub struct RequestChange {
     pub(super) kind: RequestChangeKind,
     summary: String,
+    /// The summary without the doubt of the way.
+    #[serde(skip)]
+    pub(super) effect: String,
     pub(super) request: HttpRequest,
     before: Explanation,
     after: Explanation,
@@ -25,6 +28,9 @@ pub struct RequestChange {
     /// of a listener meet such an edit, so one example is enough.
     #[serde(skip)]
     pub(super) is_incidental: bool,
+    /// Whether both sides answer with the same error, and only the filters before that error differ.
+    #[serde(skip)]
+    pub(super) has_same_error: bool,
 }
 
 /// The worst aspect of a [`RequestChange`]. Worse kinds are smaller. The `Display` output is the name in JSON, such as
@@ -34,7 +40,8 @@ pub struct RequestChange {
 pub enum RequestChangeKind {
     /// A request that was served gets an error from Envoy, or no connection.
     Lost,
-    /// A filter or the demand for a client certificate no longer applies, or the filter no longer has a rule for the request.
+    /// A filter, the demand for a client certificate or the end of TLS no longer applies, or the filter no longer has a rule for
+    /// the request.
     FilterLost,
     /// Envoy answered with an error other than "no route", and now serves the request.
     Opened,
@@ -54,7 +61,8 @@ pub enum RequestChangeKind {
     Weights,
     /// A request that had no listener or route is served.
     Gained,
-    /// Another field of the route or its virtual host differs, such as a timeout or an added header.
+    /// Another field of the route or its virtual host differs, such as a timeout or an added header. Or the listener has other
+    /// timeouts, buffer limits, tracing, statistics or access logs.
     Settings,
 }
 
@@ -107,7 +115,11 @@ impl RequestChange {
             }
         }
         let (kind, summary) = found?;
+        let has_same_error = kind == RequestChangeKind::Settings
+            && !is_served(new)
+            && difference_of_settings(old, new).is_none();
         Some(Self {
+            has_same_error,
             filter_edits: filters.edits(),
             is_incidental,
             ..Self::new(kind, summary, request, [before, after])
@@ -134,27 +146,50 @@ impl RequestChange {
         )
     }
 
+    /// A request through a listener whose timeouts, limits or logs have changed. No doubt about the way affects this change.
+    pub(super) fn of_tuning(request: HttpRequest, both: [Explanation; 2], fields: &[&str]) -> Self {
+        let listener = both[1].listener().unwrap_or_default();
+        let summary = format!(
+            "listener {listener} has other settings: {}",
+            fields.join(", ")
+        );
+        Self {
+            summary: summary.clone(),
+            ..Self::new(RequestChangeKind::Settings, summary, request, both)
+        }
+    }
+
     fn new(
         kind: RequestChangeKind,
-        mut summary: String,
+        effect: String,
         request: HttpRequest,
         [before, after]: [Explanation; 2],
     ) -> Self {
-        let doubted = [&after, &before]
-            .into_iter()
-            .find(|explanation| explanation.otherwise.is_some());
-        if let Some(reason) = doubted.and_then(Explanation::reason) {
-            summary = format!("{summary}; not certain, because {reason}");
-        }
-        Self {
+        let mut change = Self {
             kind,
-            summary,
+            summary: effect.clone(),
+            effect,
             request,
             before,
             after,
             filter_edits: Vec::new(),
             is_incidental: false,
+            has_same_error: false,
+        };
+        if let Some(reason) = change.doubt() {
+            change.summary = format!("{}; not certain, because {reason}", change.effect);
         }
+        change
+    }
+
+    /// The reason why one of the ways is only assumed.
+    pub(super) fn doubt(&self) -> Option<&str> {
+        let mut sides = [&self.after, &self.before].into_iter();
+        sides.find(|side| side.otherwise.is_some())?.reason()
+    }
+
+    pub(super) fn sides(&self) -> [&Explanation; 2] {
+        [&self.before, &self.after]
     }
 
     pub(super) fn lacks_outcome(&self) -> bool {
@@ -168,6 +203,7 @@ impl RequestChange {
         let keys = RequestKeys::of(&self.request);
         keys.remove_from_request(&mut self.request);
         keys.remove_from(&mut self.summary);
+        keys.remove_from(&mut self.effect);
         keys.remove_from_explanation(&mut self.before);
         keys.remove_from_explanation(&mut self.after);
     }
@@ -308,10 +344,20 @@ fn difference_of_served(
             side.path().unwrap_or("/?")
         )
     };
+    // The backend of a TCP proxy gets other bytes. A move between TCP and HTTP that has a new backend is only that.
+    let has_other_tls = is_same_end
+        && old.ends_tls != new.ends_tls
+        && (old.is_tcp == new.is_tcp || old.clusters == new.clusters);
     if new.missing_share > old.missing_share {
         both(Kind::Lost)
     } else if needs_guards && !lost.is_empty() {
         Some((Kind::FilterLost, format!("{}, now without {lost}", ways())))
+    } else if has_other_tls && old.ends_tls {
+        let effect = "but Envoy no longer ends TLS, so the backend gets the client's TLS";
+        Some((Kind::FilterLost, format!("{}, {effect}", ways())))
+    } else if has_other_tls {
+        let effect = "but Envoy now ends TLS, so the backend no longer gets the client's TLS";
+        Some((Kind::Unknown, format!("{}, {effect}", ways())))
     } else if needs_guards && !uncertain.is_empty() {
         let cause = "since the rule that enables it has changed";
         let summary = format!("{}, perhaps now without {uncertain}, {cause}", ways());

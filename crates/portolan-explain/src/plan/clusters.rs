@@ -10,11 +10,12 @@ use portolan_types::envoy::config::cluster::v3::Cluster;
 use prost::Message as _;
 
 use super::ImpactSearch;
-use super::inputs::reader_of_names;
+use super::inputs::reader_of;
 use super::reach::changed_names;
 use crate::Explanation;
 use crate::evaluate::inputs::Part;
 use crate::model::readers::has_opaque_part;
+use crate::model::sight::Sight;
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 const MAX_NAMED: usize = 20;
@@ -44,7 +45,7 @@ impl ImpactSearch<'_> {
     pub(super) fn note_readers_of_metadata(&self, ways: [&Explanation; 2]) {
         for cluster in &ways[1].clusters {
             if self.other_metadata.contains(cluster)
-                && let Some(reader) = reader_of_names(ways, Part::Chain)
+                && let Some(reader) = reader_of(ways, Part::Chain, Sight::Settings)
             {
                 let mut readers = self.metadata_readers.borrow_mut();
                 readers
@@ -129,7 +130,7 @@ pub(super) fn describe(old: &Snapshot, new: &Snapshot) -> Vec<String> {
 }
 
 /// The name of the cluster's `ClusterLoadAssignment`. `None` without EDS.
-fn assignment_of(cluster: &Resource) -> Option<Name> {
+pub(super) fn assignment_of(cluster: &Resource) -> Option<Name> {
     let body = cluster.body();
     let eds = protobuf::repeated(&body, EDS_CLUSTER_CONFIG).last()?;
     match protobuf::repeated(eds, SERVICE_NAME).last() {

@@ -7,10 +7,13 @@ use portolan_core::well_known::EXTENSION_CONFIG;
 use portolan_types::envoy::config::core::v3::CidrRange;
 
 use super::ImpactSearch;
+use super::edits::EditedMessage;
 use super::unmodelled::{ChainId, ReachedChain, obstacle};
 use crate::evaluate::ListenerChoice;
 use crate::model::chain::{ChainContent, ChainEnd};
 use crate::model::listener::ListenerModel;
+use crate::model::unmodelled::UnmodelledFields;
+use crate::model::{FieldPlace, digest};
 use crate::request::{default_port, is_host};
 use crate::{Evaluator, HttpRequest, RequestChange};
 
@@ -82,7 +85,8 @@ impl<'a> ImpactSearch<'a> {
         let other_settings = self.note_unmodelled(chains);
         let differing_before = self.differing_probes;
         self.compare_ends(request, chains);
-        if !other_settings.is_empty() && self.differing_probes == differing_before {
+        let has_same_ways = self.differing_probes == differing_before;
+        if !other_settings.is_empty() && has_same_ways {
             let both = self.follow(request);
             self.report(RequestChange::of_other_listener(
                 request.clone(),
@@ -90,6 +94,43 @@ impl<'a> ImpactSearch<'a> {
                 &other_settings,
             ));
         }
+        let [Some(old), Some(new)] = chains else {
+            return;
+        };
+        // A connection that moves to another chain meets other statistics and logs, although nobody has edited them.
+        let has_moved = old.chain.matcher != new.chain.matcher
+            || self.is_other_listener(old.listener, new.listener);
+        let is_move_listed = has_moved && !(has_same_ways && other_settings.is_empty());
+        let is_taken = old.content.takes(request.is_tls) && new.content.takes(request.is_tls);
+        if is_taken && !is_move_listed {
+            let listeners = [old.listener, new.listener];
+            self.compare_tuning(
+                request,
+                listeners.map(|own| &own.tuning),
+                listeners.map(|own| &own.place),
+            );
+            self.compare_tuning(
+                request,
+                [&old.content.tuning, &new.content.tuning],
+                [&old.chain.place, &new.chain.place],
+            );
+        }
+    }
+
+    fn compare_tuning(
+        &mut self,
+        request: &HttpRequest,
+        tuning: [&UnmodelledFields; 2],
+        places: [&FieldPlace; 2],
+    ) {
+        let fields = tuning[0].differences(tuning[1]);
+        let messages = EditedMessage::of_settings(tuning, &fields);
+        if fields.is_empty() || !self.reported.insert(digest(&(&places[1].name, &messages))) {
+            return;
+        }
+        let change = RequestChange::of_tuning(request.clone(), self.follow(request), &fields);
+        self.edits.add_tuning(&change, messages, places);
+        self.list(change);
     }
 
     fn compare_ends(&mut self, request: &HttpRequest, chains: [Option<ReachedChain<'a>>; 2]) {
@@ -118,7 +159,7 @@ impl<'a> ImpactSearch<'a> {
                 manager.maps_replies,
                 manager.doubt,
             );
-            Some(crate::model::digest(&(
+            Some(digest(&(
                 &listener.filters,
                 &content.filters,
                 &content.unknown_filters,
@@ -136,7 +177,9 @@ impl<'a> ImpactSearch<'a> {
         let mut edges = BTreeSet::new();
         let mut needs_address = false;
         for listener in listeners {
-            for (address, _) in listener.addresses.iter().filter(|own| own.1 == port) {
+            let takes_any_port = listener.matches_proxy_header();
+            let sockets = listener.addresses.iter();
+            for (address, _) in sockets.filter(|own| own.1 == port || takes_any_port) {
                 all.insert(*address);
                 // A sidecar has other destinations on this port too.
                 needs_address |= !listener.is_bound && !address.is_unspecified();
@@ -176,7 +219,8 @@ impl<'a> ImpactSearch<'a> {
     }
 }
 
-/// The ports of the listeners, and the ports that chains match after a redirection. Each has the listeners that it can meet.
+/// The ports of the listeners, and the ports that chains match after a redirection or a PROXY header. Each has
+/// the listeners that it can meet.
 fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerModel>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for listener in sides.into_iter().flat_map(|side| &side.listeners) {
@@ -193,7 +237,8 @@ fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerMo
                 port: listening_port,
                 redirected_to: None,
             });
-            if !listener.restores_destination || matched_ports.is_empty() {
+            let sees_other_ports = listener.restores_destination || listener.matches_proxy_header();
+            if !sees_other_ports || matched_ports.is_empty() {
                 continue;
             }
             for &port in matched_ports.iter().chain(&[OTHER_PORT]) {

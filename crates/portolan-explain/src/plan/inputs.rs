@@ -52,7 +52,7 @@ const APPLIED_BY_ROUTER: &[&str] = &[
 ];
 
 /// The overrides for the filters of an upgrade or a cluster.
-const OTHER_OVERRIDES: &str = "typed_per_filter_config";
+pub(super) const OTHER_OVERRIDES: &str = "typed_per_filter_config";
 
 /// The least kind that a change has because of these inputs, and a clause that gives the reason.
 pub(super) struct InputChange {
@@ -77,7 +77,7 @@ pub(super) fn change_of_inputs(
 
 fn of_filter_names(sides: [&Explanation; 2], filters: &FilterLists) -> Option<InputChange> {
     let renamed = filters.renamed().first()?;
-    let reader = reader_of_names(sides, Part::Chain)?;
+    let reader = reader_of(sides, Part::Chain, Sight::Names)?;
     Some(InputChange {
         kind: RequestChangeKind::Unknown,
         clause: format!("{reader} can read the new name of the filter {renamed}"),
@@ -99,7 +99,7 @@ fn of_spelling(sides: [&Explanation; 2]) -> Option<InputChange> {
 fn of_part_names(sides: [&Explanation; 2]) -> Option<InputChange> {
     for (old, new) in sides[0].inputs.names.iter().zip(&sides[1].inputs.names) {
         if old.name != new.name
-            && let Some(reader) = reader_of_names(sides, new.part)
+            && let Some(reader) = reader_of(sides, new.part, Sight::Names)
         {
             return Some(InputChange {
                 kind: RequestChangeKind::Unknown,
@@ -129,7 +129,7 @@ fn of_setting(sides: [&Explanation; 2], setting: &str) -> Option<InputChange> {
     let opaque = if is_applied_by_router || field == OTHER_OVERRIDES {
         opaque_reader(sides, Stage::AfterRouter)
     } else {
-        reader_of_names(sides, Part::Route)
+        reader_of(sides, Part::Route, Sight::Settings)
     };
     let (kind, reader) = match opaque {
         Some(reader) => (RequestChangeKind::Unknown, reader),
@@ -147,14 +147,16 @@ fn of_setting(sides: [&Explanation; 2], setting: &str) -> Option<InputChange> {
     Some(InputChange { kind, clause })
 }
 
-pub(super) fn reader_of_names(sides: [&Explanation; 2], part: Part) -> Option<&str> {
-    let mut found = filter_that_sees(sides, Sight::Names);
+/// The first filter or opaque part that sees at least this much of a part of the way.
+pub(super) fn reader_of(sides: [&Explanation; 2], part: Part, least: Sight) -> Option<&str> {
+    let mut found = filter_that_sees(sides, least);
     // The filters of a connection see no route.
     if found.is_none() && matches!(part, Part::Listener | Part::Chain) {
         let filters = sides.into_iter().flat_map(|side| &side.connection_filters);
-        found = reader(filters, Sight::Names);
+        found = reader(filters, least);
     }
-    found.or_else(|| opaque_reader(sides, Stage::BeforeRouter))
+    let mut others = sides.into_iter().flat_map(|side| &side.inputs.readers);
+    found.or_else(|| Some(others.find(|other| other.sight >= least)?.title.as_str()))
 }
 
 fn filter_that_sees(sides: [&Explanation; 2], least: Sight) -> Option<&str> {

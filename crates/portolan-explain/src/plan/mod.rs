@@ -6,13 +6,18 @@
 //!
 //! Each changed byte must reach one of three ends: a listed change, a gap, or the knowledge that no request notices it. So the
 //! comparisons remove the fields that they understand and compare the rest, and `unread` reports what no request has met.
+//!
+//! One edit can change many routes. `causes` recognizes these changes, and `edits` sums them up for people.
 
+mod causes;
 mod change;
 mod clusters;
 mod connections;
+mod edits;
 mod filters;
 mod hosts;
 mod inputs;
+mod other_resources;
 mod reach;
 mod requests;
 mod routes;
@@ -26,9 +31,12 @@ use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
 use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
+use portolan_types::Any;
 use serde::Serialize;
 
+use self::causes::Causes;
 pub use self::change::{RequestChange, RequestChangeKind};
+use self::edits::{Edit, Edits};
 use self::reach::{ChangedNames, changed_names};
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
@@ -57,8 +65,11 @@ pub(crate) const ROUTING: [TypeUrl; 6] = [
 pub struct Impact {
     changes: Vec<RequestChange>,
     omitted: usize,
+    edits: Vec<Edit>,
+    omitted_edits: usize,
     gaps: Vec<String>,
     changed_clusters: Vec<String>,
+    other_resources: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     harmless_filters: Vec<String>,
 }
@@ -94,6 +105,18 @@ impl Impact {
     pub fn harmless_filters(&self) -> &[String] {
         &self.harmless_filters
     }
+
+    /// The old and the new messages behind an entry of `edits` in the JSON, with their secrets. The text is the name of a
+    /// filter, or empty for a setting.
+    #[doc(hidden)]
+    pub fn edited_messages(&self, edit: usize) -> impl Iterator<Item = (&str, [Option<&Any>; 2])> {
+        let messages = self
+            .edits
+            .get(edit)
+            .into_iter()
+            .flat_map(|edit| &edit.messages);
+        messages.map(edits::EditedMessage::parts)
+    }
 }
 
 impl Evaluator {
@@ -115,6 +138,8 @@ impl Evaluator {
             compared: HashSet::new(),
             reported: HashSet::new(),
             found: BTreeMap::new(),
+            causes: Causes::default(),
+            edits: Edits::default(),
             differing_probes: 0,
             minor_pairs: 0,
             shown_edits: HashSet::new(),
@@ -171,6 +196,8 @@ struct ImpactSearch<'a> {
     compared: HashSet<u64>,
     reported: HashSet<u64>,
     found: BTreeMap<RequestChangeKind, Vec<RequestChange>>,
+    causes: Causes,
+    edits: Edits,
     /// The number of probes that have found a change, listed or not.
     differing_probes: usize,
     /// The number of pairs of routes that only a repeated header reaches, and that open nothing. Each new route for one more value
@@ -240,28 +267,54 @@ impl ImpactSearch<'_> {
         }
     }
 
-    fn report(&mut self, change: RequestChange) {
+    fn report(&mut self, mut change: RequestChange) {
         self.shown_edits.extend(edits_of(&change));
-        let change = self.simplify(change);
+        let cause = self.causes.of(&change);
+        if self.count(change.kind) < MAX_CHANGES || self.edits.needs_example(cause, change.kind) {
+            change = self.simplify(change);
+        }
+        if self.edits.needs_example(cause, change.kind)
+            && let Some(example) = self.without_host_header(&change)
+        {
+            self.edits.add(cause, &example);
+        } else {
+            self.edits.add(cause, &change);
+        }
         let key = match change.kind {
             RequestChangeKind::Unknown => digest(&(change.to_string(), change.request.port())),
             _ => digest(&change.request),
         };
         if self.reported.insert(key) {
-            let same_kind = self.found.entry(change.kind).or_default();
-            if same_kind.len() < MAX_CHANGES {
-                same_kind.push(change)
-            } else {
-                self.omitted += 1
-            }
+            self.list(change);
         }
+    }
+
+    fn list(&mut self, change: RequestChange) {
+        let same_kind = self.found.entry(change.kind).or_default();
+        if same_kind.len() < MAX_CHANGES {
+            same_kind.push(change)
+        } else {
+            self.omitted += 1
+        }
+    }
+
+    /// Without the header, the authority has the port of the URL. `None` if the request then meets other routes.
+    fn without_host_header(&self, change: &RequestChange) -> Option<RequestChange> {
+        if change.request.values("host").next()? != change.request.host {
+            return None;
+        }
+        let mut request = change.request.clone();
+        request.headers.retain(|(name, _)| name != "host");
+        let simpler = self.judge(request, true)?;
+        let [places, simpler_places] =
+            [change, &simpler].map(|own| own.sides().map(Explanation::last_place));
+        let is_same =
+            places == simpler_places && self.causes.of(&simpler) == self.causes.of(change);
+        is_same.then_some(simpler)
     }
 
     /// Moves the authority from the header `host` into the URL, as far as the change stays the same.
     fn simplify(&self, change: RequestChange) -> RequestChange {
-        if self.count(change.kind) >= MAX_CHANGES {
-            return change;
-        }
         let mut request = change.request.clone();
         let authority = request.authority();
         let name = crate::request::split_port(&authority).0;
@@ -302,11 +355,16 @@ impl ImpactSearch<'_> {
         let is_over = self.budget.is_exceeded();
         let limit =
             is_over.then(|| "the search has reached its limit of time or memory".to_owned());
+        let (edits, omitted_edits) = self.edits.finish();
+        let [old, new] = self.sides.map(|side| &side.snapshot);
         Impact {
             changes,
             omitted,
+            edits,
+            omitted_edits,
             gaps: limit.into_iter().chain(self.gaps).collect(),
-            changed_clusters: clusters::describe(&self.sides[0].snapshot, &self.sides[1].snapshot),
+            changed_clusters: clusters::describe(old, new),
+            other_resources: other_resources::describe(old, new),
             harmless_filters: Vec::from_iter(self.harmless_filters.into_inner()),
         }
     }

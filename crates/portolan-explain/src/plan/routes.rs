@@ -78,6 +78,10 @@ impl ImpactSearch<'_> {
         for (side, other) in [(0, 1), (1, 0)] {
             let is_aligned: BTreeSet<_> = aligned.iter().map(|pair| pair[side]).collect();
             for at in (0..routes[side].len()).filter(|at| !is_aligned.contains(at)) {
+                if let Some(host) = pair.hosts[side] {
+                    self.causes
+                        .add_lone_route(side, &host.name, match_digest(&routes[side][at]));
+                }
                 let overlapping = indexes[other].overlapping(&indexes[side].rules[at]);
                 if !self.budget.spend(overlapping.len() * 1_000) {
                     return;
@@ -96,6 +100,16 @@ impl ImpactSearch<'_> {
                 pairs.extend(others.map(|other| if side == 0 { [at, other] } else { [other, at] }));
             }
         }
+        self.compare_pairs(pair, indexes, routes, pairs);
+    }
+
+    fn compare_pairs(
+        &mut self,
+        pair: &HostPair<'_>,
+        indexes: [&RuleIndex; 2],
+        routes: [&[Route]; 2],
+        pairs: BTreeSet<RoutePair>,
+    ) {
         // One line stands for all routes of a virtual host that only one side has.
         let whole = |search: &Self| {
             search.count(RequestChangeKind::Lost) + search.count(RequestChangeKind::Gained)
@@ -260,8 +274,7 @@ impl ImpactSearch<'_> {
             let way = explanation.assumed();
             let met = way.inputs.route_match;
             let has_passed_routes = met.is_some() || way.outcome == RequestOutcome::NoRoute;
-            let matcher = routes[side]
-                .map(|route| digest(&route.r#match.as_ref().map(RouteMatch::encode_to_vec)));
+            let matcher = routes[side].map(match_digest);
             let host = pair.hosts[side].map_or("", |host| &host.name);
             let is_in_host = way.virtual_host.as_deref().unwrap_or_default() == host;
             if has_passed_routes && (met != matcher || !is_in_host) {
@@ -335,6 +348,10 @@ impl ImpactSearch<'_> {
             None => false,
         }
     }
+}
+
+fn match_digest(route: &Route) -> u64 {
+    digest(&route.r#match.as_ref().map(RouteMatch::encode_to_vec))
 }
 
 /// Whether a request that moves from the first route to the second can escape a denial or a filter.

@@ -90,7 +90,7 @@ impl ImpactSearch<'_> {
     }
 
     /// False for a renamed listener, which only one side has under each name.
-    fn is_other_listener(&self, old: &ListenerModel, new: &ListenerModel) -> bool {
+    pub(super) fn is_other_listener(&self, old: &ListenerModel, new: &ListenerModel) -> bool {
         let exists = |side: usize, listener: &ListenerModel| {
             let found = self.sides[side]
                 .snapshot

@@ -74,6 +74,6 @@ fn newer_fields_of(side: &Evaluator, url: &TypeUrl, name: &str) -> Vec<NewerFiel
     }
 }
 
-fn short(full_name: &str) -> &str {
+pub(super) fn short(full_name: &str) -> &str {
     full_name.rsplit('.').next().unwrap_or_default()
 }

@@ -239,7 +239,7 @@ fn a_typed_struct_equals_its_type_in_each_field() {
 }
 
 #[test]
-fn only_names_and_logs_of_a_listener_change_silently() {
+fn only_names_of_a_listener_change_silently() {
     let manager = "extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
     let tcp = "extensions.filters.network.tcp_proxy.v3.TcpProxy";
     let tls = "extensions.transport_sockets.tls.v3.DownstreamTlsContext";
@@ -276,16 +276,36 @@ fn only_names_and_logs_of_a_listener_change_silently() {
             )
         }),
     ];
-    // Besides names and logs, these are empty messages and two fields that Envoy rejects.
+    // Besides names, these are empty messages and two fields that Envoy rejects.
     let expected = [
-        "name access_log stat_prefix additional_addresses stats_matcher",
+        "name additional_addresses",
         "filter_chain_match name",
         "address_suffix suffix_len",
-        "stat_prefix access_log access_log_options",
-        "stat_prefix access_log",
+        "",
+        "",
         "common_tls_context",
     ];
     assert_eq!(silent.map(|fields| fields.join(" ")), expected);
+}
+
+/// The comparison divides these messages into tuning and the rest.
+#[test]
+fn no_field_of_the_protocol_options_or_the_router_changes_silently() {
+    let side = |fields: Value| shop_with_manager(&fields, &[to("a", "/")]);
+    let of = |name: &str| edits(&message(name), &json!({}), 1);
+    for silent in [
+        silent_fields(&of("config.core.v3.HttpProtocolOptions"), |own| {
+            side(json!({"common_http_protocol_options": own}))
+        }),
+        silent_fields(&of("config.core.v3.Http2ProtocolOptions"), |own| {
+            side(json!({"http2_protocol_options": own}))
+        }),
+        silent_fields(&of("extensions.filters.http.router.v3.Router"), |own| {
+            side(json!({"http_filters": [filter("router", "router.v3.Router", own.clone())]}))
+        }),
+    ] {
+        assert_eq!(silent, [""; 0]);
+    }
 }
 
 #[test]

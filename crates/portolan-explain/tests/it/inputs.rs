@@ -423,3 +423,34 @@ fn other_metadata_of_a_cluster_is_a_gap_if_its_requests_meet_a_reader() {
         );
     }
 }
+
+#[test]
+fn a_harmless_filter_reads_no_names_but_still_reads_metadata() {
+    let kinds = |old: &Value, new: &Value| {
+        let [old, new] = [old, new].map(|shop| {
+            Evaluator::new(&snapshot(shop.as_array().unwrap())).with_harmless_filter("f")
+        });
+        let impact = old.compare(&new);
+        Vec::from_iter(impact.changes().iter().map(|change| change.kind()))
+    };
+    let renamed = |old: &Value| with(old, ROUTE, "name", "other".into());
+    for old in [
+        behind(&[script("f")]),
+        to_cluster(upstream(&[script("f"), codec()])),
+    ] {
+        assert_eq!(kinds(&old, &renamed(&old)), []);
+        let marked = with(
+            &old,
+            ROUTE,
+            "metadata",
+            json!({"filter_metadata": {"f": {"public": true}}}),
+        );
+        assert_eq!(kinds(&old, &marked), [Kind::Unknown]);
+    }
+    for old in [
+        behind(&[script("f"), script("g")]),
+        to_cluster(upstream(&[script("f"), script("g"), codec()])),
+    ] {
+        assert_eq!(kinds(&old, &renamed(&old)), [Kind::Unknown]);
+    }
+}

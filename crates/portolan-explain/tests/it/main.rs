@@ -6,6 +6,8 @@
 )]
 
 mod compare;
+mod connections;
+mod edits;
 mod evaluate;
 mod every_field;
 mod expectations;

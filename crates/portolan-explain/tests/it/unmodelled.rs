@@ -38,7 +38,11 @@ fn a_field_of_the_connection_manager_is_a_gap() {
     let plain = side(&json!({}));
     assert_eq!(report(&old, &plain), gap("upgrade_configs"));
     for (fields, name) in [
-        (json!({"stream_idle_timeout": "1s"}), "stream_idle_timeout"),
+        (json!({"xff_num_trusted_hops": 1}), "xff_num_trusted_hops"),
+        (
+            json!({"http2_protocol_options": {"allow_connect": true}}),
+            "http2_protocol_options",
+        ),
         (
             json!({"append_local_overload": true}),
             "the connection manager's settings",
@@ -48,14 +52,49 @@ fn a_field_of_the_connection_manager_is_a_gap() {
             "the router's settings",
         ),
     ] {
-        assert_eq!(report(&plain, &side(&fields)), gap(name));
+        let found = report(&plain, &side(&fields));
+        assert!(found.ends_with(&gap(name)), "{found}");
     }
     let http2 = report(&plain, &side(&json!({"codec_type": "HTTP2"})));
     assert!(
         http2.starts_with("unknown") && http2.ends_with(&gap("codec_type")),
         "{http2}"
     );
-    assert_eq!(report(&plain, &side(&json!({"stat_prefix": "other"}))), "");
+}
+
+#[test]
+fn timeouts_limits_tracing_statistics_and_logs_are_settings() {
+    let side = |fields: &Value| shop_with_manager(fields, &[to("a", "/a"), to("b", "/")]);
+    for fields in [
+        json!({"stream_idle_timeout": "1s"}),
+        json!({"common_http_protocol_options": {"idle_timeout": "1s"}}),
+        json!({"http2_protocol_options": {"initial_stream_window_size": 65536}}),
+        json!({"tracing": {}}),
+        json!({"stat_prefix": "other"}),
+        json!({"access_log": [{"name": "log"}]}),
+        json!({"http_filters": [filter("router", "router.v3.Router", json!({"start_child_span": true}))]}),
+    ] {
+        assert_eq!(
+            report(&side(&json!({})), &side(&fields)),
+            "settings",
+            "{fields}"
+        );
+    }
+}
+
+#[test]
+fn a_timeout_that_chooses_the_filter_chain_is_a_gap() {
+    let of = |continues: bool| {
+        let [old, new] = ["0s", "1s"].map(|timeout| {
+            let mut own = listener(&[chain("routes", &[])]);
+            own["listener_filters_timeout"] = timeout.into();
+            own["continue_on_listener_filters_timeout"] = continues.into();
+            with_listener(own, "a")
+        });
+        report(&old, &new)
+    };
+    assert_eq!(of(false), "settings");
+    assert!(of(true).ends_with("not compared: listener_filters_timeout"));
 }
 
 #[test]
@@ -76,21 +115,21 @@ fn a_field_of_tls_a_tcp_proxy_or_the_listener_is_a_gap() {
         gap("the validation of client certificates")
     );
 
-    let tcp = |timeout: &str| {
-        let proxy = json!({"cluster": "a", "idle_timeout": timeout});
+    let tcp = |attempts: u32| {
+        let proxy = json!({"cluster": "a", "max_connect_attempts": attempts});
         let proxy = typed("extensions.filters.network.tcp_proxy.v3.TcpProxy", proxy);
         snapshot(&[listener(&[
             json!({"filters": [{"name": "tcp", "typed_config": proxy}]}),
         ])])
     };
-    assert_eq!(report(&tcp("1s"), &tcp("2s")), gap("idle_timeout"));
+    assert_eq!(report(&tcp(1), &tcp(2)), gap("max_connect_attempts"));
 
     let old = listener(&[chain("routes", &[])]);
     let mut new = old.clone();
-    new["per_connection_buffer_limit_bytes"] = 1.into();
+    new["transparent"] = true.into();
     assert_eq!(
         report(&with_listener(old, "a"), &with_listener(new, "a")),
-        "listener in has a change whose effect is not compared: per_connection_buffer_limit_bytes"
+        "listener in has a change whose effect is not compared: transparent"
     );
 }
 

@@ -1,0 +1,127 @@
+//! Decides which changes come from the same edit.
+//!
+//! A filter that is removed from a listener changes 40 routes, and is one edit. Two routes that each turn the filter off have
+//! the same effect, but are two edits, and a reviewer must see both paths.
+
+use std::collections::HashSet;
+
+use super::edits::EditedMessage;
+use super::filters::FilterLists;
+use super::inputs::{OTHER_OVERRIDES, change_of_inputs};
+use super::{RequestChange, RequestChangeKind};
+use crate::model::digest;
+use crate::{Explanation, RequestOutcome};
+
+#[derive(Default)]
+pub(super) struct Causes {
+    /// The routes that were added, removed or moved, or that have another `match`.
+    lone_routes: HashSet<u64>,
+}
+
+impl Causes {
+    /// `side` is 0 for the old configuration. `matcher` is the digest of the route's `match`.
+    pub(super) fn add_lone_route(&mut self, side: usize, host: &str, matcher: u64) {
+        self.lone_routes.insert(route_id(side, host, matcher));
+    }
+
+    /// A digest that is equal for the changes of one edit.
+    pub(super) fn of(&self, change: &RequestChange) -> u64 {
+        let ways = change.sides().map(Explanation::assumed);
+        let filters = FilterLists::new(ways[0], ways[1]);
+        let has_no_listener = |way: &Explanation| way.outcome == RequestOutcome::NoListener;
+        let request = &change.request;
+        let cause = if ways.into_iter().any(has_no_listener) {
+            digest(&(
+                request.port(),
+                request.server_name(),
+                ways.map(|way| &way.listener),
+            ))
+        } else if ways.iter().any(|way| way.is_tcp) {
+            digest(&(&change.effect, change.sides().map(Explanation::last_place)))
+        } else if ways[0].inputs.route_match == ways[1].inputs.route_match {
+            of_same_route(change, ways, &filters)
+        } else {
+            self.of_other_route(change.kind, ways)
+        };
+        let mut lost = Vec::new();
+        if change.kind == RequestChangeKind::FilterLost {
+            lost = filters.lost();
+        }
+        digest(&(change.kind, change.has_same_error, lost, cause))
+    }
+
+    /// A new route can take requests from many others, so only the lone side counts.
+    fn of_other_route(&self, kind: RequestChangeKind, ways: [&Explanation; 2]) -> u64 {
+        let ids = [0, 1].map(|side| {
+            let host = ways[side].virtual_host().unwrap_or_default();
+            Some(route_id(side, host, ways[side].inputs.route_match?))
+        });
+        let lone = ids.map(|id| id.filter(|id| self.lone_routes.contains(id)));
+        if lone != [None, None] {
+            // The reason names a domain that has no virtual host on one side.
+            let of_domain = ways.map(|way| way.reason().filter(|_| way.virtual_host.is_none()));
+            return digest(&(lone, of_domain));
+        }
+        // The edit is above the routes, such as `require_tls` or the normalization of paths.
+        let opened_routes = (kind == RequestChangeKind::Opened).then_some(ids[0]);
+        digest(&(
+            ways.map(|way| (&way.virtual_host, &way.reason)),
+            opened_routes,
+        ))
+    }
+}
+
+fn route_id(side: usize, host: &str, matcher: u64) -> u64 {
+    digest(&(side, host, matcher))
+}
+
+fn of_same_route(change: &RequestChange, ways: [&Explanation; 2], filters: &FilterLists) -> u64 {
+    let [old, new] = ways;
+    let mut settings = old.settings.differences(&new.settings);
+    if !change.filter_edits.is_empty() {
+        // The unchanged override of an added or removed filter counts as a setting on one side.
+        settings.retain(|name| *name != OTHER_OVERRIDES);
+    }
+    let mut parts = vec![
+        digest(&change.filter_edits),
+        digest(&EditedMessage::of_settings(
+            [&old.settings, &new.settings],
+            &settings,
+        )),
+        digest(&settings),
+    ];
+    if change.kind == RequestChangeKind::Unknown {
+        parts.push(digest(
+            &change_of_inputs(ways, filters).map(|input| input.clause),
+        ));
+    }
+    if old.reason != new.reason || change.lacks_outcome() {
+        parts.push(digest(&ways.map(Explanation::reason)));
+    }
+    let is_route_edited = old.inputs.route != new.inputs.route;
+    if is_route_edited {
+        let ends = ways.map(Explanation::to_string);
+        if ends[0] != ends[1] {
+            parts.push(digest(&ends));
+        }
+        if change.kind <= RequestChangeKind::Opened || old.path != new.path {
+            parts.push(digest(&(&new.virtual_host, new.inputs.route)));
+        }
+    } else if change.kind == RequestChangeKind::FilterLost {
+        parts.push(digest(&place_of_lost_filter(change, ways)));
+    }
+    digest(&parts)
+}
+
+/// The virtual host if an override has changed, and otherwise the filter chain.
+fn place_of_lost_filter(change: &RequestChange, [old, new]: [&Explanation; 2]) -> u64 {
+    let has_other_override = old.http_filters.iter().any(|before| {
+        let mut after = new.http_filters.iter();
+        after.any(|after| after.name == before.name && after.overrides != before.overrides)
+    });
+    if has_other_override {
+        digest(&new.virtual_host)
+    } else {
+        digest(&(&new.listener, change.request.server_name()))
+    }
+}

@@ -1,0 +1,82 @@
+//! The changes of one edit are one entry of `edits`.
+
+use portolan_core::Snapshot;
+use portolan_explain::Evaluator;
+use serde_json::{Value, json};
+
+use crate::fixtures::*;
+
+fn routes(count: usize) -> Vec<Value> {
+    (0..count)
+        .map(|at| to(["a", "b"][at % 2], &format!("/{at}/")))
+        .collect()
+}
+
+/// The kind and the number of further routes.
+fn edits(old: &Snapshot, new: &Snapshot) -> Vec<String> {
+    let impact = json!(Evaluator::new(old).compare(&Evaluator::new(new)));
+    let brief = |edit: &Value| {
+        format!(
+            "{} +{}",
+            edit["kind"].as_str().unwrap(),
+            edit["further_routes"]
+        )
+    };
+    impact["edits"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(brief)
+        .collect()
+}
+
+#[test]
+fn a_filter_is_one_edit_also_past_the_limit_of_changes() {
+    let [open, guarded] = [&[][..], &[rbac("f")]].map(|filters| shop(filters, &routes(250)));
+    assert_eq!(edits(&open, &guarded), ["filter_added +249"]);
+    assert_eq!(edits(&guarded, &open), ["filter_lost +249"]);
+}
+
+#[test]
+fn each_route_that_turns_a_guard_off_is_an_edit() {
+    let mut edited = routes(5);
+    for at in [0, 2] {
+        edited[at]["typed_per_filter_config"] =
+            json!({"f": typed("config.route.v3.FilterConfig", json!({"disabled": true}))});
+    }
+    let [old, new] = [routes(5), edited].map(|own| shop(&[rbac("f")], &own));
+    assert_eq!(edits(&old, &new), ["filter_lost +0"; 2]);
+}
+
+#[test]
+fn a_route_that_takes_requests_from_many_is_one_edit() {
+    let mut canary = to("c", "/");
+    canary["match"]["headers"] = json!([{"name": "x-canary"}]);
+    let new = shop(&[], &[vec![canary], routes(5)].concat());
+    assert_eq!(
+        edits(&shop(&[], &routes(5)), &new),
+        ["backend +4", "gained +0"]
+    );
+}
+
+#[test]
+fn routes_share_an_entry_only_if_their_settings_change_alike() {
+    let mut edited = routes(5);
+    for (at, timeout) in ["1s", "1s", "2s"].into_iter().enumerate() {
+        edited[at]["route"]["timeout"] = timeout.into();
+    }
+    assert_eq!(
+        edits(&shop(&[], &routes(5)), &shop(&[], &edited)),
+        ["settings +1", "settings +0"]
+    );
+}
+
+#[test]
+fn a_removed_listener_counts_the_routes_of_all_its_hosts() {
+    let table = table(
+        "routes",
+        &[host("shop", &routes(3)), host("blog", &routes(4))],
+    );
+    let old = snapshot(&[listener(&[chain("routes", &[])]), table.clone()]);
+    assert_eq!(edits(&old, &snapshot(&[table]))[0], "lost +6");
+}
