@@ -10,6 +10,7 @@ mod export;
 mod files;
 mod findings;
 mod folders;
+mod help;
 mod operate;
 mod print;
 mod proxies;
@@ -21,14 +22,14 @@ mod terminal;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use clap_complete::Shell;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 
 /// An xDS control plane for Envoy and gRPC that serves the resources in a directory, and the commands to operate any control
 /// plane that is built on Portolan.
 #[derive(Debug, Parser)]
-#[command(name = "portolan", version)]
+#[command(name = "portolan", version, max_term_width = 100)]
 enum Command {
     Serve(Box<serve::Args>),
     Check(check::Args),
@@ -52,7 +53,9 @@ enum Command {
 fn main() -> ExitCode {
     // A build of the whole workspace also has ring, which the server would prefer. The call fails only if it is not the first.
     let _ = aws_lc_rs::default_provider().install_default();
-    let text = match Command::parse() {
+    let mut parser = help::with_examples(Command::command());
+    let parsed = Command::from_arg_matches(&parser.get_matches_mut());
+    let text = match parsed.unwrap_or_else(|error| error.format(&mut parser).exit()) {
         Command::Serve(args) => return serve::run(*args),
         Command::Check(args) => return check::run(args),
         Command::Explain(args) => return explain::request(&args),

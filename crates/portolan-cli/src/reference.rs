@@ -2,7 +2,7 @@
 
 use clap::{Arg, Command};
 
-use crate::{files, operate, remote};
+use crate::{files, help, operate, remote};
 
 const INTRODUCTION: &str = "\
 # The command
@@ -40,6 +40,8 @@ pub(crate) fn page(command: &Command) -> String {
         let about = about.map(ToString::to_string).unwrap_or_default();
         let end = if about.ends_with('.') { "" } else { "." };
         page += &format!("\n## {}\n\n{about}{end}\n", sub.get_name());
+        let examples = help::examples_of(sub.get_name()).join("\n");
+        page += &format!("\n```sh\n{examples}\n```\n");
         let is_own = |arg: &&Arg| {
             SHARED
                 .iter()
