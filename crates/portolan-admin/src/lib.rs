@@ -52,7 +52,7 @@ pub use crate::admin::Admin;
 pub use crate::client_status::ClientStatusService;
 pub use crate::commands::{Caller, Commands};
 #[doc(hidden)]
-pub use crate::history::drains_between;
+pub use crate::history::{drains_between, fields_between};
 #[doc(hidden)]
 pub use crate::http_server::serve_http;
 pub use crate::replica::Replica;

@@ -9,6 +9,7 @@ use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan::core::{Name, Resource, Snapshot, TypeUrl};
 use portolan::types::prost::Message;
 use portolan_files::{Content, LocalReference, Place, ReadError};
+use serde_json::{Value, json};
 
 use crate::print::short;
 use crate::proxies::Proxies;
@@ -81,6 +82,20 @@ impl Found {
 
     pub(crate) fn is(&self, kind: FindingKind) -> bool {
         self.kind == kind.to_string()
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        json!({
+            "severity": self.severity.to_string(),
+            "kind": self.kind,
+            "file": self.file.as_ref().map(|file| file.to_string_lossy()),
+            "line": self.position.map(|(line, _)| line),
+            "column": self.position.map(|(_, column)| column),
+            "field": Some(&self.field).filter(|field| !field.is_empty()),
+            "message": self.message,
+            "hint": self.hint,
+            "folders": self.folders,
+        })
     }
 
     /// A finding of the checks, at the place of its resource.

@@ -36,6 +36,7 @@ mod document;
 mod egctl;
 mod encode;
 mod extensions;
+mod free_texts;
 mod grpc_bootstrap;
 mod json;
 mod local_references;
@@ -58,6 +59,8 @@ mod write;
 
 #[doc(hidden)]
 pub use extensions::missing_extensions;
+#[doc(hidden)]
+pub use free_texts::visit_free_texts;
 pub use grpc_bootstrap::{GrpcBootstrap, GrpcServer};
 pub use json::{InvalidJson, from_json, to_json};
 #[doc(hidden)]

@@ -9,6 +9,13 @@ use crate::api::FieldChangeJson;
 /// The number of listed fields of a resource.
 const MAX_FIELDS: usize = 200;
 
+/// The fields that differ between two messages in JSON, and the number of those past the limit.
+#[must_use]
+pub fn fields_between(before: &Value, after: &Value) -> (Vec<FieldChangeJson>, usize) {
+    let found = Fields::between(before, after);
+    (found.fields, found.omitted_fields)
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) fields: Vec<FieldChangeJson>,

@@ -29,6 +29,7 @@ use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Reception, Stee
 pub(crate) use self::difference::Types;
 pub use self::drains::drains_between;
 pub(crate) use self::drains::{delayed_listeners, drained_listeners};
+pub use self::fields::fields_between;
 pub(crate) use self::updates::is_configuration;
 use self::updates::{describe_updates, published_updates, steered_updates};
 use crate::api::{

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use portolan::consistency::{Checks, Severity};
 use portolan_files::{Content, merge};
 
+pub(crate) use self::report::counted;
 use self::report::{Format, GroupReport, Report};
 use crate::explain::{Assumptions, ExpectationFile, HarmlessFilters};
 use crate::files::FileOptions;

@@ -94,19 +94,6 @@ impl Report {
     }
 
     fn json(&self) -> Value {
-        let finding = |found: &Found| {
-            json!({
-                "severity": found.severity.to_string(),
-                "kind": found.kind,
-                "file": found.file.as_ref().map(|file| file.to_string_lossy()),
-                "line": found.position.map(|(line, _)| line),
-                "column": found.position.map(|(_, column)| column),
-                "field": Some(&found.field).filter(|field| !field.is_empty()),
-                "message": found.message,
-                "hint": found.hint,
-                "folders": found.folders,
-            })
-        };
         let group = |group: &GroupReport| {
             json!({
                 "folder": group.folder,
@@ -120,14 +107,14 @@ impl Report {
             "errors": self.count(Severity::Error),
             "warnings": self.count(Severity::Warning),
             "infos": self.count(Severity::Info),
-            "findings": self.findings.iter().map(finding).collect::<Vec<_>>(),
+            "findings": self.findings.iter().map(Found::json).collect::<Vec<_>>(),
             "groups": self.groups.iter().map(group).collect::<Vec<_>>(),
             "unchecked": self.unchecked,
         })
     }
 }
 
-fn counted(count: usize, one: &str) -> String {
+pub(crate) fn counted(count: usize, one: &str) -> String {
     format!("{count} {one}{}", if count == 1 { "" } else { "s" })
 }
 

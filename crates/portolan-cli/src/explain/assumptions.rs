@@ -11,7 +11,8 @@ use crate::proxies::{External, Proxies};
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct HarmlessFilters {
     /// The name of a script or another unknown filter that does not change the filter chain, the route or the cluster of a
-    /// request. The outcomes behind it are then known. A change or the loss of the filter still counts.
+    /// request, and reads no name of a route or another part. The outcomes behind it are then known.
+    /// A change or the loss of the filter still counts.
     #[arg(long = "harmless-filter", value_name = "NAME")]
     pub(super) names: Vec<String>,
 }

@@ -8,7 +8,7 @@ use crate::print::complain;
 use crate::terminal::escape;
 
 /// The exit code if the input is invalid.
-const INVALID: u8 = 2;
+pub(super) const INVALID: u8 = 2;
 
 /// The text is escaped already.
 pub(super) fn fail(error: &str) -> ExitCode {
@@ -23,4 +23,10 @@ pub(super) fn list<'v>(value: &'v Value, field: &str) -> &'v [Value] {
 /// A text that is safe for a terminal.
 pub(super) fn text(value: &Value) -> String {
     escape(value.as_str().unwrap_or_default())
+}
+
+/// 0 if the field is absent.
+pub(super) fn count(value: &Value, field: &str) -> usize {
+    let number = value[field].as_u64().unwrap_or_default();
+    number.try_into().unwrap_or_default()
 }

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use portolan::consistency::Severity;
+use portolan::consistency::{Finding, FindingKind, Policy, Severity};
 use portolan::core::well_known::LISTENER;
 use portolan::core::{Name, Snapshot, TypeUrl};
-use portolan_files::{Content, Merged, merge};
+use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
+use portolan_files::{Content, Merged, Place, merge};
 use serde_json::Value;
 
 use crate::files::FileOptions;
@@ -114,6 +115,45 @@ impl ConfigFiles {
         }
     }
 
+    /// The sections of a file that is a bootstrap.
+    pub(super) fn bootstrap(&self) -> Option<Bootstrap> {
+        match self {
+            Self::Directory(_) => None,
+            Self::File(content, _) => content.bootstrap(),
+        }
+    }
+
+    /// The findings of `portolan check` for the resources of a group. Those of a file lack the shadowed routes.
+    pub(super) fn findings(&self, group: Option<&str>, options: &FileOptions) -> Vec<Finding> {
+        match self {
+            Self::Directory(folders) => group_of(folders, group).findings().to_vec(),
+            Self::File(content, merged) => {
+                let proxies = options
+                    .proxies()
+                    .or_sections_of(std::slice::from_ref(&**content));
+                let checks = proxies
+                    .checks()
+                    .with_policy(FindingKind::Shadowed, Policy::Ignore);
+                checks.check(merged.snapshot()).findings().to_vec()
+            }
+        }
+    }
+
+    pub(super) fn place(&self, group: Option<&str>, url: &TypeUrl, name: &Name) -> Option<&Place> {
+        match self {
+            Self::Directory(folders) => folders.place(group_of(folders, group), url, name),
+            Self::File(_, merged) => merged.place(url, name),
+        }
+    }
+
+    /// Moves each position from the resource to the field.
+    pub(super) fn locate_fields(&self, found: &mut [Found]) {
+        match self {
+            Self::Directory(folders) => folders.locate(found),
+            Self::File(content, _) => findings::locate(found, |_| Some(&**content)),
+        }
+    }
+
     /// Adds `file` and `line` to the sources of these steps.
     pub(super) fn locate<'v>(
         &self,
@@ -125,19 +165,13 @@ impl ConfigFiles {
             let [url, name, path] =
                 ["type", "name", "path"].map(|field| source[field].as_str().unwrap_or_default());
             let (url, name) = (TypeUrl::from(url), Name::from(name));
-            let place = match self {
-                Self::Directory(folders) => folders.place(group_of(folders, group), &url, &name),
-                Self::File(_, merged) => merged.place(&url, &name),
-            };
+            let place = self.place(group, &url, &name);
             let mut found = Found::new(Severity::Info, "", "").at(place);
             path.clone_into(&mut found.field);
             found
         };
         let mut found: Vec<_> = sources.iter().map(of_source).collect();
-        match self {
-            Self::Directory(folders) => folders.locate(&mut found),
-            Self::File(content, _) => findings::locate(&mut found, |_| Some(&**content)),
-        }
+        self.locate_fields(&mut found);
         for (source, found) in sources.iter_mut().zip(found) {
             if let Some((file, (line, _))) = found.file.zip(found.position) {
                 source["file"] = file.to_string_lossy().into();

@@ -356,6 +356,11 @@ impl Group {
         self.verdict
     }
 
+    /// The findings of the checks, also those of shared resources.
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
     /// The resources of the current files, whatever their verdict.
     pub(crate) fn snapshot(&self) -> &Snapshot {
         &self.snapshot

@@ -30,7 +30,7 @@ const CLUSTERS: &str = r#"clusters:
 const EXPECTED: &str = "- { url: 'http://shop.example/api/', clusters: [api] }\n- { url: 'http://shop.example/cart', clusters: [web] }\n";
 
 /// The directories `old` and `new`, whose routes differ by a replacement, and the file `expect.yaml`.
-fn gateway(from: &str, to: &str) -> TempDir {
+pub(crate) fn gateway(from: &str, to: &str) -> TempDir {
     let root = TempDir::new().unwrap();
     let listener = format!(
         "{LISTENER}        http_filters: [{{ name: router, typed_config: {{ \"@type\": {ROUTER} }} }}]\n"
@@ -54,7 +54,7 @@ fn gateway(from: &str, to: &str) -> TempDir {
 }
 
 /// The exit code, and standard output followed by standard error. Words are separated by spaces.
-fn run(root: &TempDir, line: &str) -> (i32, String) {
+pub(crate) fn run(root: &TempDir, line: &str) -> (i32, String) {
     let output = Command::new(PORTOLAN)
         .current_dir(root.path())
         .args(line.split(' '))

@@ -12,12 +12,14 @@ mod earlier_server;
 mod etcd;
 mod explain;
 mod folders;
+mod help;
 mod load_reports;
 mod losses;
 #[cfg(unix)]
 mod machine;
 mod on_call;
 mod operate;
+mod plan;
 mod production;
 mod proxies;
 mod released;

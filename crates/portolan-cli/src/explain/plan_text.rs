@@ -1,0 +1,319 @@
+//! A plan for people: as text for a terminal, and as Markdown for a pull request.
+
+use serde_json::Value;
+
+use super::output::{count, list, text};
+use super::source::place;
+use crate::check::counted;
+use crate::findings::Found;
+
+const MAX_ERRORS: usize = 50;
+
+const HARMLESS: &str = "The plan assumes that these filters are harmless, as declared:";
+const CHANGED_CLUSTERS: &str =
+    "These clusters have changed, so their requests can end differently:";
+const OTHER_RESOURCES: &str = "These resources differ, and the plan does not judge their content:";
+const DRAINS: &str = "Envoy drains the connections of:";
+const REMEDY: &str = "If you know that the way stays the same, add";
+/// Separates a gap from its remedy.
+const REMEDY_OF_GAP: &str = "; if you know that the way stays the same, add ";
+
+/// The reasons why a plan is not certain or not complete, and the flags that end them. Each appears once.
+#[derive(Default)]
+struct Doubts {
+    of_edits: Vec<String>,
+    gaps: Vec<String>,
+    remedies: Vec<String>,
+}
+
+pub(super) fn for_terminal(plan: &Value, errors: &[Found]) -> String {
+    let mut lines = Vec::new();
+    if !errors.is_empty() {
+        lines.push(heading_of_errors(errors));
+        lines.extend(error_lines(errors).iter().map(|line| format!("  {line}")));
+    }
+    lines.extend(describe_requests(plan, usize::MAX));
+    for (title, items) in resource_sections(plan) {
+        if !items.is_empty() {
+            lines.push(title.to_owned());
+            lines.extend(items.iter().map(|item| format!("  {item}")));
+        }
+    }
+    if list(plan, "drains").is_empty() {
+        lines.push("No listener drains its connections.".to_owned());
+    }
+    lines.join("\n")
+}
+
+/// At most `max` edits of an impact, and its doubts.
+pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
+    let (edits, omitted) = edits_of(impact, max);
+    let mut lines = Vec::from_iter(heading(impact));
+    for edit in edits {
+        lines.push(format!("  {:<13} {}", text(&edit["kind"]), summary(edit)));
+        let values = list(edit, "values").iter().map(text);
+        let details = values.chain([text(&edit["request"]["curl"])]);
+        for detail in details.chain(origin(edit)).chain(extent(edit)) {
+            lines.push(format!("  {:<13} {detail}", ""));
+        }
+    }
+    if omitted > 0 {
+        lines.push(format!("  and {omitted} more, none of them worse"));
+    }
+    let doubts = Doubts::of(edits, list(impact, "gaps"));
+    lines.extend(
+        doubts
+            .of_edits
+            .iter()
+            .map(|doubt| format!("Not certain: {doubt}.")),
+    );
+    lines.extend(doubts.gaps.iter().map(|gap| format!("Incomplete: {gap}.")));
+    if !doubts.remedies.is_empty() {
+        lines.push(format!("{REMEDY} {}", doubts.remedies.join(" ")));
+    }
+    let harmless = texts(impact, "harmless_filters");
+    if !harmless.is_empty() {
+        lines.push(format!("{HARMLESS} {}.", harmless.join(", ")));
+    }
+    lines
+}
+
+pub(super) fn markdown(plan: &Value, errors: &[Found]) -> String {
+    let mut blocks = Vec::from_iter(markdown_section(
+        &heading_of_errors(errors),
+        &error_lines(errors),
+    ));
+    blocks.extend(heading(plan).map(|heading| format!("**{heading}**")));
+    let (edits, omitted) = edits_of(plan, usize::MAX);
+    let mut items = Vec::new();
+    for edit in edits {
+        let mut lines = vec![format!(
+            "- **{}**: {}",
+            text(&edit["kind"]),
+            code(&summary(edit))
+        )];
+        let details = texts(edit, "values").into_iter().chain(origin(edit));
+        lines.extend(details.map(|detail| code(&detail)));
+        lines.push(code(&text(&edit["request"]["curl"])));
+        lines.extend(extent(edit));
+        // Two spaces end a line of the item.
+        items.push(lines.join("  \n  "));
+    }
+    if omitted > 0 {
+        items.push(format!("- and {omitted} more, none of them worse"));
+    }
+    if !items.is_empty() {
+        blocks.push(items.join("\n"));
+    }
+    let doubts = Doubts::of(edits, list(plan, "gaps"));
+    for doubt in &doubts.of_edits {
+        blocks.push(format!("**Not certain:** {}", code(doubt)));
+    }
+    blocks.extend(markdown_section("The search is incomplete:", &doubts.gaps));
+    if !doubts.remedies.is_empty() {
+        blocks.push(format!("{REMEDY} {}", code(&doubts.remedies.join(" "))));
+    }
+    blocks.extend(markdown_section(HARMLESS, &texts(plan, "harmless_filters")));
+    for (title, items) in resource_sections(plan) {
+        blocks.extend(markdown_section(title, &items));
+    }
+    blocks.join("\n\n")
+}
+
+/// The comment for a pull request whose files cannot be compared. The error is escaped already.
+pub(super) fn markdown_of_failure(error: &str) -> String {
+    let lines: Vec<_> = error.lines().map(str::to_owned).collect();
+    markdown_section("The files cannot be compared:", &lines).unwrap_or_default()
+}
+
+/// An indented item belongs to the one before it.
+fn markdown_section(title: &str, items: &[String]) -> Option<String> {
+    if items.is_empty() {
+        return None;
+    }
+    let mut section = format!("**{title}**\n");
+    for item in items {
+        section += &match item.strip_prefix("  ") {
+            Some(detail) => format!("\n  - {}", code(detail)),
+            None => format!("\n- {}", code(item)),
+        };
+    }
+    Some(section)
+}
+
+/// A code span, so that names from the files cannot become links, mentions or HTML.
+fn code(text: &str) -> String {
+    let longest = text
+        .split(|c| c != '`')
+        .map(str::len)
+        .max()
+        .unwrap_or_default();
+    let fence = "`".repeat(longest + 1);
+    let space = if longest > 0 { " " } else { "" };
+    format!("{fence}{space}{text}{space}{fence}")
+}
+
+impl Doubts {
+    fn of(edits: &[Value], gaps: &[Value]) -> Self {
+        let mut doubts = Self::default();
+        for edit in edits {
+            if let Some(doubt) = edit.get("doubt") {
+                add_once(&mut doubts.of_edits, &text(doubt));
+            }
+            for flag in texts(edit, "remedies") {
+                add_once(&mut doubts.remedies, &flag);
+            }
+        }
+        for gap in gaps.iter().map(text) {
+            match gap.split_once(REMEDY_OF_GAP) {
+                Some((reason, flags)) => {
+                    add_once(&mut doubts.gaps, reason);
+                    add_once(&mut doubts.remedies, flags);
+                }
+                None => doubts.gaps.push(gap),
+            }
+        }
+        doubts
+    }
+}
+
+fn add_once(all: &mut Vec<String>, text: &str) {
+    if all.iter().all(|known| known != text) {
+        all.push(text.to_owned());
+    }
+}
+
+fn texts(value: &Value, field: &str) -> Vec<String> {
+    list(value, field).iter().map(text).collect()
+}
+
+/// The first `max` edits, and the number of the others. A control plane before 0.1.5 has only an entry for each route.
+fn edits_of(impact: &Value, max: usize) -> (&[Value], usize) {
+    let (all, omitted) = match impact.get("edits") {
+        Some(_) => (list(impact, "edits"), count(impact, "omitted_edits")),
+        None => (list(impact, "changes"), count(impact, "omitted")),
+    };
+    let (shown, rest) = all.split_at(all.len().min(max));
+    (shown, omitted.saturating_add(rest.len()))
+}
+
+fn heading(impact: &Value) -> Option<String> {
+    let has = |field| !list(impact, field).is_empty();
+    let (_, edits) = edits_of(impact, 0);
+    let heading = match edits {
+        0 if has("gaps") => "The search has listed no change for requests, but it is incomplete.",
+        // No request takes the routes of a configuration that Envoy refuses.
+        0 if has("errors") => return None,
+        0 if has("changed_clusters") || has("other_resources") => {
+            "The routes are unchanged, but other resources differ."
+        }
+        0 => "No difference for requests was found.",
+        1 => "1 change for requests:",
+        _ => return Some(format!("{edits} changes for requests, the worst first:")),
+    };
+    Some(heading.to_owned())
+}
+
+fn heading_of_errors(errors: &[Found]) -> String {
+    format!(
+        "The change adds {} to the configuration:",
+        counted(errors.len(), "error")
+    )
+}
+
+fn error_lines(errors: &[Found]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for error in errors.iter().take(MAX_ERRORS) {
+        lines.extend(error.to_string().lines().map(str::to_owned));
+    }
+    if errors.len() > MAX_ERRORS {
+        lines.push(format!("and {} more", errors.len() - MAX_ERRORS));
+    }
+    lines
+}
+
+fn resource_sections(plan: &Value) -> [(&'static str, Vec<String>); 3] {
+    let mut clusters = Vec::new();
+    for line in list(plan, "changed_clusters") {
+        clusters.push(text(line));
+        let values = texts(&plan["cluster_values"], line.as_str().unwrap_or_default());
+        clusters.extend(values.iter().map(|value| format!("  {value}")));
+    }
+    [
+        (CHANGED_CLUSTERS, clusters),
+        (OTHER_RESOURCES, texts(plan, "other_resources")),
+        (DRAINS, list(plan, "drains").iter().map(drain).collect()),
+    ]
+}
+
+fn summary(edit: &Value) -> String {
+    let mark = if edit["doubt"].is_null() {
+        ""
+    } else {
+        " (not certain)"
+    };
+    format!("{}{mark}", text(&edit["summary"]))
+}
+
+fn extent(edit: &Value) -> Option<String> {
+    let mut parts = Vec::new();
+    for (field, thing) in [
+        ("further_routes", "further route"),
+        ("further_listeners", "further listener"),
+    ] {
+        if count(edit, field) > 0 {
+            parts.push(format!("and {}", counted(count(edit, field), thing)));
+        }
+    }
+    if parts.is_empty() {
+        return None;
+    }
+    Some(parts.join(", "))
+}
+
+/// The last place of the way on each side, and the groups.
+fn origin(edit: &Value) -> Option<String> {
+    let places = ["before", "after"].map(|side| Some(format!("{side}: {}", place(&edit[side])?)));
+    let parts: Vec<_> = places.into_iter().flatten().chain(groups(edit)).collect();
+    if parts.is_empty() {
+        return None;
+    }
+    Some(parts.join(", "))
+}
+
+fn groups(entry: &Value) -> Option<String> {
+    let name = |group: &Value| {
+        if group.is_null() {
+            "(no folder)".to_owned()
+        } else {
+            text(group)
+        }
+    };
+    let names: Vec<_> = list(entry, "groups").iter().map(name).collect();
+    match names.len() {
+        0 => None,
+        1..=5 => Some(format!("groups: {}", names.join(" "))),
+        count => Some(format!("{count} groups")),
+    }
+}
+
+fn drain(drain: &Value) -> String {
+    let part = |title, field| {
+        drain
+            .get(field)
+            .filter(|value| !value.is_null())
+            .map(|value| format!("{title} {}", text(value)))
+    };
+    let parts: Vec<_> = [
+        part("filter chain", "filter_chain"),
+        part("listener", "listener"),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
+    [parts.join(" of ")]
+        .into_iter()
+        .chain(groups(drain))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
