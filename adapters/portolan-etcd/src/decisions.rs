@@ -1,11 +1,14 @@
-use etcd_client::{Compare, CompareOp, Event, GetOptions, KeyValue, Txn, TxnOp};
+use etcd_client::{Event, GetOptions, KeyValue};
 use futures_util::TryFutureExt;
 use portolan_steering::{DecisionStore, StoreError, StoreFuture};
 use portolan_translator::BoxError;
 use tokio::time::timeout;
 
 use crate::Etcd;
-use crate::member::{Compacted, Member, PROBE_AFTER, next};
+use crate::failover::with_failover;
+use crate::failure::Compacted;
+use crate::member::{Member, PROBE_AFTER, next};
+use crate::swap::{Outcome, Swap};
 
 /// Stores rollbacks, rollouts and quarantines in etcd, so that all replicas obey them.
 ///
@@ -37,14 +40,14 @@ impl EtcdDecisions {
         format!("{}{key}", self.prefix)
     }
 
-    fn run<'a, T: 'a, F>(
+    fn run<'a, T: Send + 'a, F>(
         &'a self,
-        operation: impl FnOnce(Member) -> F + Send + 'a,
+        operation: impl Fn(Member) -> F + Send + Sync + 'a,
     ) -> StoreFuture<'a, T>
     where
         F: Future<Output = Result<T, BoxError>> + Send + 'a,
     {
-        Box::pin(self.etcd.on_member(operation).map_err(StoreError::new))
+        Box::pin(with_failover(&self.etcd, operation).map_err(StoreError::new))
     }
 }
 
@@ -81,16 +84,15 @@ impl DecisionStore for EtcdDecisions {
         expected: u64,
         value: Option<Vec<u8>>,
     ) -> StoreFuture<'a, bool> {
-        let key = self.key(key);
-        let unchanged = Compare::mod_revision(&*key, CompareOp::Equal, expected.cast_signed());
-        let write = match value {
-            Some(value) => TxnOp::put(key, value, None),
-            None => TxnOp::delete(key, None),
-        };
-        let swap = Txn::new().when([unchanged]).and_then([write]);
-        self.run(|mut member| async move {
-            let response = member.link.request(member.client.txn(swap)).await?;
-            Ok(response.succeeded())
+        let swap = Swap::new(self.key(key), expected.cast_signed(), value);
+        Box::pin(async move {
+            match self.run(|member| swap.send(member)).await? {
+                Outcome::Written => Ok(true),
+                Outcome::Conflict => Ok(false),
+                Outcome::Unknown => Err(StoreError::new(
+                    "a member of etcd failed during a write, whose result is unknown",
+                )),
+            }
         })
     }
 

@@ -1,102 +1,134 @@
+//! Shares one connection between all callers.
+//!
+//! Say 150 groups read their records, and the member hangs. Each group waits for at most 5 s. After 2.5 s, the first request is
+//! overdue, and [retires](crate::link) the connection. One [attempt](crate::connector) then connects to the next member and logs in,
+//! while all groups wait for it. Each group repeats its request there, and takes the first answer of either member.
+
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use etcd_client::{Client, ConnectOptions};
+use etcd_client::ConnectOptions;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
 use portolan_translator::BoxError;
-use tokio::time::{Instant, timeout};
 
+use crate::connector::{Connector, OptionsReader, Start};
+use crate::failure::{Failure, Fault};
+use crate::link::{Connection, Link};
 use crate::member::Member;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
+/// For this time after a failed attempt to connect, callers get its error without a further attempt.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The same after a denied login. The check of a password costs etcd about 80 ms of CPU time.
+const PAUSE_AFTER_DENIAL: Duration = Duration::from_secs(1);
 
-/// A connection to an etcd cluster. Clones share the connection.
+/// A running or completed attempt to connect.
+type Attempt = Shared<BoxFuture<'static, Result<Arc<Connection>, Failure>>>;
+
+/// A connection to an etcd cluster. Clones share the connection and its login.
 ///
-/// It connects to one member on demand. After an error, a timeout or the loss of the leader, it uses the next member. It
-/// also does so if callers with a shorter time limit have waited 3 s in total without any response.
+/// It connects on demand, and uses one member at a time. If that member stops, loses its leader or does not answer for 2.5 s, the
+/// requests continue on another member. An error of a request, such as a full database, keeps the connection.
 #[derive(Clone)]
 pub struct Etcd {
-    endpoints: Arc<[String]>,
-    options: Arc<ConnectOptions>,
-    timeout: Duration,
-    current: Arc<Mutex<Current>>,
-}
-
-#[derive(Default)]
-struct Current {
-    /// Selects the member. Concurrent errors of one connection count once.
-    failures: usize,
-    client: Option<Box<Client>>,
-    /// How long the requests had waited that were dropped since the last response.
-    abandoned: Duration,
+    connector: Connector,
+    latest: Arc<Mutex<Option<Attempt>>>,
 }
 
 impl Etcd {
     /// Takes the client URL of each member.
     pub fn new(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
-            endpoints: endpoints.into_iter().map(Into::into).collect(),
-            options: Arc::default(),
-            timeout: DEFAULT_TIMEOUT,
-            current: Arc::default(),
+            connector: Connector {
+                endpoints: endpoints.into_iter().map(Into::into).collect(),
+                options: OptionsReader::fixed(ConnectOptions::new()),
+                timeout: DEFAULT_TIMEOUT,
+            },
+            latest: Arc::default(),
         }
     }
 
     /// Sets credentials and TLS. Default: none. The connection always requires a leader, and renews an expired token.
+    ///
+    /// If your certificates or passwords are renewed, use [`with_options_from`](Self::with_options_from) instead.
     #[must_use]
     pub fn with_options(mut self, options: ConnectOptions) -> Self {
-        self.options = Arc::new(options);
-        self.current = Arc::default();
+        self.connector.options = OptionsReader::fixed(options);
+        self.latest = Arc::default();
+        self
+    }
+
+    /// Reads credentials and TLS again for each attempt to connect, so that a renewed certificate or password needs no restart.
+    /// It replaces [`with_options`](Self::with_options).
+    ///
+    /// ```
+    /// use etcd_client::ConnectOptions;
+    /// use portolan_etcd::Etcd;
+    ///
+    /// let etcd = Etcd::new(["http://etcd:2379"]).with_options_from(|| {
+    ///     let password = std::fs::read_to_string("/etc/xds/password")?;
+    ///     Ok(ConnectOptions::new().with_user("xds", password.trim_end()))
+    /// });
+    /// ```
+    ///
+    /// `read` can block. If it fails, the waiting requests fail with the text of its error, and a later request calls it again. A
+    /// working connection keeps its credentials until etcd denies them.
+    #[must_use]
+    pub fn with_options_from(
+        mut self,
+        read: impl Fn() -> Result<ConnectOptions, BoxError> + Send + Sync + 'static,
+    ) -> Self {
+        self.connector.options = OptionsReader::blocking(read);
+        self.latest = Arc::default();
         self
     }
 
     /// Sets the time limit of each request. It must suffice to transfer the largest value. Default: 3 s.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
+        self.connector.timeout = timeout;
         self
     }
 
-    /// Runs an operation on the current member.
+    /// Runs an operation once, on the current member.
     pub(crate) async fn on_member<T, F: Future<Output = Result<T, BoxError>>>(
         &self,
         operation: impl FnOnce(Member) -> F,
-    ) -> Result<T, BoxError> {
-        let (failures, client) = {
-            let current = lock(&self.current);
-            (current.failures, current.client.clone())
-        };
-        let index = failures.checked_rem(self.endpoints.len());
-        let endpoint = &self.endpoints[index.ok_or("no endpoints of etcd are configured")?];
-        let link = Link {
-            current: Arc::clone(&self.current),
-            failures,
-            timeout: self.timeout,
-        };
-        let result = Box::pin(async {
-            let client = match client {
-                Some(client) => client,
-                None => self.connect(endpoint, &link).await?,
-            };
-            let link = link.clone();
-            operation(Member { client, link }).await
-        });
-        result.await.map_err(|error| {
-            link.change(Current::fail);
-            format!("etcd at {endpoint}: {error}").into()
+    ) -> Result<T, Failure> {
+        self.member().await?.run(operation).await
+    }
+
+    /// Waits for a connection.
+    pub(crate) async fn member(&self) -> Result<Member, Failure> {
+        let connection = self.attempt().await?;
+        Ok(Member {
+            client: connection.client.clone(),
+            link: Link::new(connection, self.connector.timeout),
         })
     }
 
-    async fn connect(&self, endpoint: &str, link: &Link) -> Result<Box<Client>, BoxError> {
-        let options = ConnectOptions::clone(&self.options)
-            // Otherwise a member without a quorum keeps its watches open, although they miss changes.
-            .with_require_leader(true)
-            .with_auto_token_refresh(true);
-        let connect = Box::pin(Client::connect([endpoint], Some(options)));
-        // Without credentials, connecting sends no request.
-        let client = Box::new(link.queue(connect).await?);
-        link.change(|current| current.client = Some(client.clone()));
-        Ok(client)
+    /// The latest attempt to connect, or a new one if the result of that attempt is outdated.
+    fn attempt(&self) -> Attempt {
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let start = match &*latest {
+            None => Start::At(0),
+            Some(attempt) => match attempt.clone().now_or_never() {
+                Some(Ok(connection)) if connection.is_retired() => Start::At(connection.index + 1),
+                Some(Err(failure)) if is_pause_over(&failure) => Start::InOutage,
+                _ => return attempt.clone(),
+            },
+        };
+        // In a task of its own, a slow login also completes if each caller gives up before.
+        let task = tokio::spawn(self.connector.clone().connect(start));
+        let attempt = task.map(|result| {
+            result.unwrap_or_else(|error| {
+                let text = format!("cannot connect to etcd: {error}");
+                Err(Failure::new(Fault::Connection, text))
+            })
+        });
+        latest.insert(attempt.boxed().shared()).clone()
     }
 }
 
@@ -104,92 +136,15 @@ impl Etcd {
 impl fmt::Debug for Etcd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Etcd")
-            .field("endpoints", &self.endpoints)
+            .field("endpoints", &self.connector.endpoints)
             .finish_non_exhaustive()
     }
 }
 
-impl Current {
-    fn fail(&mut self) {
-        *self = Self {
-            failures: self.failures.wrapping_add(1),
-            ..Self::default()
-        };
-    }
-}
-
-/// Limits the time of the requests to one member, and notices if this member is silent.
-#[derive(Clone)]
-pub(crate) struct Link {
-    current: Arc<Mutex<Current>>,
-    failures: usize,
-    timeout: Duration,
-}
-
-impl Link {
-    /// Waits for a response.
-    pub(crate) async fn request<T>(
-        &self,
-        request: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, BoxError> {
-        let response = self.queue(request).await?;
-        self.change(|current| current.abandoned = Duration::ZERO);
-        Ok(response)
-    }
-
-    /// Waits for a call whose success does not show that the member responds.
-    pub(crate) async fn queue<T>(
-        &self,
-        call: impl Future<Output = Result<T, etcd_client::Error>>,
-    ) -> Result<T, BoxError> {
-        let mut waiting = Waiting {
-            link: self,
-            since: Some(Instant::now()),
-        };
-        let result = timeout(self.timeout, call).await;
-        waiting.since = None;
-        Ok(result.map_err(|_| NoResponse(self.timeout))??)
-    }
-
-    /// Changes the shared state, unless it already belongs to another member.
-    fn change(&self, change: impl FnOnce(&mut Current)) {
-        let mut current = lock(&self.current);
-        if current.failures == self.failures {
-            change(&mut current);
-        }
-    }
-}
-
-/// A request without a result. A caller that always drops it before the timeout would otherwise never leave a silent member.
-struct Waiting<'a> {
-    link: &'a Link,
-    since: Option<Instant>,
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        let Some(since) = self.since else { return };
-        self.link.change(|current| {
-            current.abandoned += since.elapsed();
-            if current.abandoned >= self.link.timeout.min(DEFAULT_TIMEOUT) {
-                current.fail();
-            }
-        });
-    }
-}
-
-/// A request has reached this time limit.
-#[derive(Debug)]
-pub(crate) struct NoResponse(Duration);
-
-impl fmt::Display for NoResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no response within {:?}", self.0)
-    }
-}
-
-impl std::error::Error for NoResponse {}
-
-fn lock(current: &Mutex<Current>) -> MutexGuard<'_, Current> {
-    current.lock().unwrap_or_else(PoisonError::into_inner)
+fn is_pause_over(failure: &Failure) -> bool {
+    let pause = match failure.fault {
+        Fault::Credentials => PAUSE_AFTER_DENIAL,
+        _ => PAUSE,
+    };
+    failure.at.elapsed() >= pause
 }

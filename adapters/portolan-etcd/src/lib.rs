@@ -24,18 +24,25 @@
 //! With the feature `replicas`, several replicas share their clients. With `decisions`, they share rollbacks, rollouts and
 //! quarantines. For TLS, enable a TLS feature of `etcd-client`. That crate needs `protoc` to compile.
 
+mod connector;
 #[cfg(feature = "decisions")]
 mod decisions;
 mod etcd;
+#[cfg(any(feature = "decisions", feature = "replicas"))]
+mod failover;
+mod failure;
 mod key_watch;
 #[cfg(feature = "replicas")]
 mod leased_key;
+mod link;
 mod member;
 #[cfg(feature = "replicas")]
 mod membership;
 #[cfg(feature = "replicas")]
 mod shared_page;
 mod source;
+#[cfg(feature = "decisions")]
+mod swap;
 
 #[cfg(feature = "decisions")]
 pub use decisions::EtcdDecisions;

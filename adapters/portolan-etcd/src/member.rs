@@ -8,14 +8,13 @@ use etcd_client::{
 };
 use portolan_translator::BoxError;
 
-use crate::etcd::{Link, NoResponse};
+use crate::failure::{Compacted, Failure, NoResponse, OUTDATED_TOKEN};
+use crate::link::Link;
 
 /// The time between two requests that check the connection of a watch.
 pub(crate) const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// The limit for a response in bytes. It has room for the largest page of values with etcd's default maximum of 1.5 MiB.
 const MAX_RESPONSE: usize = 1 << 30;
-/// The error for a JWT after any change of users or roles. `etcd-client` renews only expired tokens.
-const OUTDATED_TOKEN: &str = "revision of auth store is old";
 
 pub(crate) struct Member {
     pub(crate) client: Box<Client>,
@@ -30,6 +29,16 @@ pub(crate) struct Count {
 }
 
 impl Member {
+    /// Runs an operation. An error retires the connection, unless the request itself is at fault.
+    pub(crate) async fn run<T, F: Future<Output = Result<T, BoxError>>>(
+        self,
+        operation: impl FnOnce(Self) -> F,
+    ) -> Result<T, Failure> {
+        let link = self.link.clone();
+        let result = Box::pin(operation(self)).await;
+        result.map_err(|error| link.fail(&error))
+    }
+
     /// The revision of the cluster, confirmed by a quorum. The user must be allowed to read `prefix`.
     pub(crate) async fn revision(&mut self, prefix: &str) -> Result<i64, BoxError> {
         let key = [prefix.as_bytes(), &[0]].concat();
@@ -44,17 +53,23 @@ impl Member {
     }
 
     async fn count_in(&mut self, key: Vec<u8>, options: GetOptions) -> Result<Count, BoxError> {
-        let (client, options) = (&mut self.client, Some(options.with_count_only()));
+        let Self { client, link } = self;
+        let options = Some(options.with_count_only());
         let get = Box::pin(async {
-            match client.get(key.clone(), options.clone()).await {
-                Err(error) if error.to_string().contains(OUTDATED_TOKEN) => {
-                    client.refresh_token().await?;
-                    client.get(key, options).await
-                }
-                result => result,
+            let result = client.get(key.clone(), options.clone()).await;
+            if !has_outdated_token(&result) {
+                return result;
             }
+            let _login = link.lock_login().await;
+            // Another caller may have logged in meanwhile.
+            let result = client.get(key.clone(), options.clone()).await;
+            if !has_outdated_token(&result) {
+                return result;
+            }
+            client.refresh_token().await?;
+            client.get(key, options).await
         });
-        let response = self.link.request(get).await?;
+        let response = link.request(get).await?;
         Ok(Count {
             revision: revision_of(response.header())?,
             keys: response.count(),
@@ -171,17 +186,11 @@ pub(crate) async fn next(watch: &mut WatchStream) -> Result<WatchResponse, BoxEr
     }
 }
 
-/// A watch needs changes before this revision, which etcd no longer has.
-#[derive(Debug)]
-pub(crate) struct Compacted(i64);
-
-impl std::fmt::Display for Compacted {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "changes before revision {} were compacted", self.0)
-    }
+fn has_outdated_token<T>(result: &Result<T, etcd_client::Error>) -> bool {
+    result
+        .as_ref()
+        .is_err_and(|error| error.to_string().contains(OUTDATED_TOKEN))
 }
-
-impl std::error::Error for Compacted {}
 
 pub(crate) fn revision_of(header: Option<&ResponseHeader>) -> Result<i64, BoxError> {
     Ok(header.ok_or("a response has no header")?.revision())

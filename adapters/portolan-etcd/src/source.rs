@@ -2,13 +2,18 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use portolan_translator::tracked::{Table, Tables};
 use portolan_translator::{BoxError, Feed, ModelSource};
+use tokio::time::{Instant, timeout_at};
 
 use crate::Etcd;
 use crate::key_watch::{KeyWatch, Step, Write};
 use crate::member::Member;
+
+/// The lag up to which a source changes to another member without reporting an outage.
+const FAILOVER_LAG: Duration = Duration::from_secs(5);
 
 /// The value of each key, without the prefix. Bytes of a key that are not UTF-8 are replaced.
 pub type Entries = BTreeMap<String, Vec<u8>>;
@@ -99,13 +104,20 @@ impl<M: Send + 'static> EtcdSource<M> {
         }
     }
 
-    async fn follow(&self, member: Member, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
+    /// Sets `checked` to the time of the last successful check.
+    async fn follow(
+        &self,
+        member: Member,
+        feed: &mut Feed<M>,
+        checked: &mut Option<Instant>,
+    ) -> Result<Infallible, BoxError> {
         let (listed, mut watch) = KeyWatch::start(member, &self.prefix).await?;
         self.deliver(Update::Listed(listed), feed).await;
         loop {
             feed.confirm_until(watch.confirmed());
-            if let Step::Changed(writes) = watch.next().await? {
-                self.deliver(Update::Changed(writes), feed).await;
+            match watch.next().await? {
+                Step::Changed(writes) => self.deliver(Update::Changed(writes), feed).await,
+                Step::Confirmed => *checked = Some(watch.confirmed()),
             }
         }
     }
@@ -120,9 +132,23 @@ impl<M: Send + 'static> ModelSource for EtcdSource<M> {
     type Model = M;
 
     async fn watch(&mut self, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
-        self.etcd
-            .on_member(|member| self.follow(member, feed))
-            .await
+        loop {
+            let mut checked = None;
+            let follow = self
+                .etcd
+                .on_member(|member| self.follow(member, feed, &mut checked));
+            let Err(failure) = follow.await;
+            // Without a successful check, the error may last. The caller reports it, and pauses before the next try.
+            let Some(checked) = checked else {
+                return Err(failure.into());
+            };
+            let deadline = checked + FAILOVER_LAG;
+            if !failure.fault.needs_new_connection() || Instant::now() >= deadline {
+                return Err(failure.into());
+            }
+            let reconnected = timeout_at(deadline, self.etcd.member()).await;
+            reconnected.unwrap_or(Err(failure))?;
+        }
     }
 }
 
