@@ -156,7 +156,7 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     (
         DiagnosisKind::Store,
         "A store fails",
-        "If the reason names a step, take it. Otherwise, check the store that it names: etcd, or the disk and whether another process locks the file. Repair the store before you restart the control plane, which keeps retrying.",
+        "If the reason names a step, take it. Otherwise, check the store that it names: etcd, or the disk and whether another process locks the file. The control plane keeps retrying. Restart it only if the repair needs that, as for a wrong flag: a start without the store can miss rollbacks.",
     ),
     (
         DiagnosisKind::StoreDamaged,

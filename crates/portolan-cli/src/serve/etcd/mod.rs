@@ -5,6 +5,8 @@
 #[cfg(not(feature = "etcd"))]
 mod absent;
 #[cfg(feature = "etcd")]
+mod credentials;
+#[cfg(feature = "etcd")]
 mod replicas;
 
 use std::path::PathBuf;
@@ -34,7 +36,7 @@ pub(super) struct EtcdArgs {
     /// For https: trust the authorities in this PEM file instead of those of the system.
     #[arg(long, value_name = "FILE", requires = "etcd")]
     etcd_ca: Option<PathBuf>,
-    /// For https: present the certificate chain in this PEM file. A renewed file needs a restart.
+    /// For https: present the certificate chain in this PEM file. Each new connection reads the files for etcd again.
     #[arg(long, value_name = "FILE", requires_all = ["etcd", "etcd_key"])]
     etcd_cert: Option<PathBuf>,
     /// The private key of --etcd-cert.

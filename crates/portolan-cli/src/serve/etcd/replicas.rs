@@ -1,15 +1,14 @@
 //! Connects `serve` with the adapter for etcd.
 
-use std::fs;
-use std::path::Path;
+use std::sync::Mutex;
 
-use etcd_client::{ConnectOptions, Identity, TlsOptions};
 use portolan::admin::Admin;
+use portolan::core::internal::lock;
 use portolan::steering::{DiskStore, SteeringBuilder};
 use portolan_etcd::{Etcd, EtcdDecisions, SharedPage};
 
 use super::EtcdArgs;
-use crate::remote::tls::{certified_key, roots};
+use super::credentials::Credentials;
 
 /// The state that this replica shares with the others.
 pub(crate) struct Replicas {
@@ -19,15 +18,13 @@ pub(crate) struct Replicas {
 
 impl Replicas {
     pub(super) fn new(args: EtcdArgs) -> Result<Self, String> {
-        let mut options = ConnectOptions::new();
-        if let Some(tls) = tls(&args)? {
-            options = options.with_tls(tls);
-        }
-        if let (Some(user), Some(file)) = (&args.etcd_user, &args.etcd_password_file) {
-            let password = read("--etcd-password-file", file)?;
-            options = options.with_user(user, password.trim_end_matches(['\r', '\n']));
-        }
-        let etcd = Etcd::new(args.etcd.iter().map(ToString::to_string)).with_options(options);
+        let credentials = Mutex::new(Credentials::load(&args)?);
+        let etcd =
+            Etcd::new(args.etcd.iter().map(ToString::to_string)).with_options_from(move || {
+                let mut credentials = lock(&credentials);
+                credentials.read_again();
+                Ok(credentials.options())
+            });
         // With the slash, the keys of `/edge` and `/edge-2` stay apart.
         let prefix = format!("{}/", args.etcd_prefix.trim_end_matches('/'));
         let mut page = None;
@@ -80,34 +77,4 @@ impl Replicas {
             None => drop(signal.await),
         }
     }
-}
-
-/// `None` for endpoints with `http`.
-fn tls(args: &EtcdArgs) -> Result<Option<TlsOptions>, String> {
-    let with_https = args
-        .etcd
-        .iter()
-        .filter(|url| url.scheme_str() == Some("https"))
-        .count();
-    if with_https == 0 && args.etcd_ca.is_none() && args.etcd_cert.is_none() {
-        return Ok(None);
-    }
-    if with_https < args.etcd.len() {
-        return Err("--etcd: with TLS, each URL must start with https://".to_owned());
-    }
-    let roots = roots("--etcd-ca", args.etcd_ca.as_deref())?;
-    let mut tls = TlsOptions::new().trust_anchors(roots.roots);
-    if let (Some(cert), Some(key)) = (&args.etcd_cert, &args.etcd_key) {
-        // The client would only notice a wrong file when it connects, and report "transport error".
-        certified_key(["--etcd-cert", "--etcd-key"], cert, key)?;
-        tls = tls.identity(Identity::from_pem(
-            read("--etcd-cert", cert)?,
-            read("--etcd-key", key)?,
-        ));
-    }
-    Ok(Some(tls))
-}
-
-fn read(flag: &str, file: &Path) -> Result<String, String> {
-    fs::read_to_string(file).map_err(|error| format!("{flag} {}: {error}", file.display()))
 }
