@@ -250,7 +250,9 @@ mod tests {
         let version = listener.clone().build().version().clone();
         let mut snapshot = Snapshot::builder();
         snapshot.insert(listener.into()).unwrap();
-        let mut archive = archive(&snapshot.build());
+        let snapshot = snapshot.build();
+        let mut archive = archive(&snapshot);
+        archive.add_sent(&snapshot, |_| true);
         for _restart in 0..3 {
             archive = decode(&Encoder::new(Secrets::Omit).encode_alone(&archive)).unwrap();
             let config = &archive.history[0];

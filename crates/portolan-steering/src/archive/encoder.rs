@@ -125,7 +125,8 @@ impl Encoder {
         for (url, set) in &archive.sent {
             // Without the set, a SotW client that still has it only gets a complete response after a restart.
             if self.secrets != Secrets::Store || !has_former_secret(url, set, archive) {
-                index.sent.push(self.set(url, set, None, &mut entry));
+                let omitted = omitted_from(url, set, archive);
+                index.sent.push(self.set(url, set, omitted, &mut entry));
             }
         }
         for config in &archive.copies {
@@ -310,6 +311,17 @@ impl Encoder {
         entry.sets.push(stored);
         position
     }
+}
+
+/// The versions of the resources that a restored set lacks. The log has each set once, so a sent set must bring the versions for the
+/// configurations that share it.
+fn omitted_from<'a>(url: &TypeUrl, set: &ResourceSet, archive: &'a Archive) -> Option<&'a Omitted> {
+    if !set.has_pending() {
+        return None;
+    }
+    let has_set =
+        |config: &&Config| config.snapshot.set(url).map(ResourceSet::id) == Some(set.id());
+    archive.configs().find(has_set)?.omitted.get(url)
 }
 
 /// Whether a set has a resource with an inline secret that no configuration has any longer.
