@@ -168,8 +168,11 @@ async fn a_stored_rollout_of_any_age_returns_no_node_to_its_base() {
         assert_eq!(routes(&new), "a");
         move_to(&replica, &mut fleet);
         replica.publish(&model(source));
-        run_sparing(&mut fleet, 5, &source.repeat(3)).await;
+        run_sparing(&mut fleet, 5, &has.repeat(3)).await;
         assert!(replica.status().rollout.is_some());
+        drop(new);
+        run(&mut fleet, 30).await;
+        assert_eq!(routes(&fleet), source.repeat(6));
     }
 }
 

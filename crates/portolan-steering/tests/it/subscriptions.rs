@@ -126,7 +126,9 @@ fn poll(replica: &Replica, node: usize, has: &mut Vec<u8>, ignored: &mut u32) {
         return;
     };
     let (snapshot, nacked) = (publication.snapshot(), [ROUTE]);
-    let body = snapshot.lookup(&ROUTE, "a").present().unwrap().body();
+    // A client that keeps its configuration gets a snapshot without routes.
+    let routes = snapshot.lookup(&ROUTE, "a").present();
+    let body = routes.map_or_else(|| has.clone().into(), |routes| routes.body());
     view.turn_ended(&TurnEnd::new(snapshot, snapshot, (body == has[..]).then_some(&[])).polled());
     if body != "bad" {
         *has = body.to_vec();

@@ -139,7 +139,7 @@ impl Arrivals {
 
     /// The configuration that a node keeps because of its claims. `None` if it gets the served one.
     fn kept_on_arrival(
-        &mut self,
+        &self,
         state: &mut GroupState,
         id: u64,
         situation: Situation,
@@ -174,11 +174,8 @@ impl Arrivals {
             },
             // Only a known earlier configuration starts the rollout of an untried model.
             (_, Situation::Untried) => None,
-            // The node can have a newer configuration than the served one. Only the model is certainly no step back.
-            (Recognized::Unknown, Situation::Rollout) => {
-                self.note_reached(node, None, model);
-                Some(Kept::Config(model))
-            }
+            // The served configuration can be a step back, and the model is untested. Unknown content is common: an Envoy still
+            // reports the routes of a removed listener while that listener drains.
             (Recognized::Unknown | Recognized::Ambiguous, _) => Some(Kept::Unsendable),
         }
     }

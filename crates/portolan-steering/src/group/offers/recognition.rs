@@ -36,6 +36,7 @@ pub(crate) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
     let mut candidates = candidates(state, id)?;
     let archive = &state.archive;
     let mut is_ambiguous = false;
+    let mut is_guess = false;
     for (url, claim) in state.streams.get(id)?.claims.iter() {
         let by_label;
         let claim = match &sets_with_label(claim, url, archive)[..] {
@@ -61,6 +62,7 @@ pub(crate) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
             }
         } else if archive.sets(url).iter().any(|sent| fits(claim, sent)) {
             // A transition or a probe of this replica has sent the set, so the other types decide.
+            is_guess = true;
         } else if matches!(claim, Claim::Version(_)) && has_labels(archive, url) {
             // An unknown label can belong to a known content.
             is_ambiguous = true;
@@ -70,10 +72,15 @@ pub(crate) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
     }
     // `max_by_key` returns the last one among equals, which is the first candidate after `rev`.
     let fitting = candidates.iter().rev().filter(|candidate| candidate.fits);
-    match fitting.max_by_key(|candidate| candidate.equal_types) {
-        Some(candidate) if !is_ambiguous => Some(Recognized::Config(candidate.id)),
-        _ => Some(Recognized::Ambiguous),
+    let Some(best) = fitting.max_by_key(|candidate| candidate.equal_types) else {
+        return Some(Recognized::Ambiguous);
+    };
+    // The client gets the rest of the recognised configuration, so a guess must not choose one that is still being tested.
+    let may_be_untested = state.rollout_target().is_some() && state.served() != Some(best.id);
+    if is_ambiguous || (is_guess && may_be_untested) {
+        return Some(Recognized::Ambiguous);
     }
+    Some(Recognized::Config(best.id))
 }
 
 fn fits(claim: &Claim, set: &ResourceSet) -> bool {
