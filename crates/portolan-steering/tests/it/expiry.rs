@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan_core::SnapshotWriter;
 use portolan_steering::{DecisionStore, MemoryStore, Steering, Until};
 use portolan_testkit::fixture;
-use tokio::time::advance;
+use tokio::time::{advance, sleep};
 
 use crate::bed::{GROUP, Replica, fleet, model, run, with};
 
@@ -13,6 +13,8 @@ use crate::bed::{GROUP, Replica, fleet, model, run, with};
 async fn pass_hours(hours: u32) {
     for _ in 0..hours * 60 {
         advance(Duration::from_secs(60)).await;
+        // Unlike `advance`, a `sleep` waits for the blocking tasks, which a busy machine runs late.
+        sleep(Duration::from_millis(1)).await;
     }
 }
 
