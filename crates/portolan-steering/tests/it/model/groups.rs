@@ -12,10 +12,10 @@ use tempfile::TempDir;
 
 use super::judge::{Judge, SECOND};
 use super::world::below;
-use crate::bed::with;
+use crate::bed::{INLINE_KEY, with};
 use crate::disk::open;
 use crate::mesh::{BAD, Mesh, labelled, own, plan};
-use crate::remote::Link;
+use crate::remote::{Link, Remote};
 
 /// A publication. The revisions of the routes only increase, except for the offset of the invalid ones.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -25,6 +25,8 @@ struct Model {
     label: u32,
     host: u32,
     is_unhealthy: bool,
+    /// Whether the only listener of each group has an inline key, which the stores omit.
+    has_key: bool,
 }
 
 pub(super) struct Fleet {
@@ -52,9 +54,13 @@ impl Model {
     }
 
     fn snapshot(&self, group: &str) -> Snapshot {
+        let mut listener = fixture::listener("l", "r");
+        if self.has_key {
+            listener = listener.source(INLINE_KEY);
+        }
         let snapshot = with(
             &own(group, self.revision(group)),
-            [fixture::endpoints("c", self.host)],
+            [listener, fixture::endpoints("c", self.host)],
         );
         labelled(&snapshot, self.label)
     }
@@ -91,17 +97,19 @@ impl Fleet {
                 None => steering,
             }
         };
-        let mut mesh = Mesh::start(settings, 0).await;
-        // The large group has a canary too.
-        mesh.add("large", 0);
-        (1..13).for_each(|number| mesh.add(&format!("g{}", 8 + number), number % 2));
-        (0..2).for_each(|replica| mesh.add("large", replica));
         let model = Model {
             routes: [1; 2],
             label: 1,
             host: 0,
             is_unhealthy: false,
+            has_key: seed % 2 == 1,
         };
+        let translator = move |group: &str| model.snapshot(group);
+        let mut mesh = Mesh::resume(Remote::default(), settings, translator, 0).await;
+        // The large group has a canary too.
+        mesh.add("large", 0);
+        (1..13).for_each(|number| mesh.add(&format!("g{}", 8 + number), number % 2));
+        (0..2).for_each(|replica| mesh.add("large", replica));
         let mut fleet = Self {
             judge: Judge::default(),
             mesh,
@@ -316,7 +324,7 @@ impl Fleet {
         number: usize,
         last: Option<u32>,
         status: &GroupStatus,
-    ) -> [(&'static str, bool); 5] {
+    ) -> [(&'static str, bool); 6] {
         let node = &self.mesh.nodes[number];
         let (now, is_calm) = (node.revision(), !self.was_disturbed);
         let is_foreign = |name: &Name| name.strip_prefix("of-").is_some_and(|it| it != node.group);
@@ -333,6 +341,10 @@ impl Fleet {
         let escaped = self.withheld.get(&number) == Some(&status.model) && status.holds.is_empty();
         let is_later = self.rollback.is_some_and(|(_, nodes)| number >= nodes);
         [
+            (
+                "a running node lost its listener",
+                last.is_some() && node.envoy.client.listeners().is_empty(),
+            ),
             (
                 "a node got the resources of another group",
                 node.envoy.client.clusters().keys().any(is_foreign),

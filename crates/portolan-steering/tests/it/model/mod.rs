@@ -4,12 +4,14 @@
 mod groups;
 mod judge;
 mod kills;
+mod restarts;
 mod standbys;
 mod world;
 
 use std::collections::BTreeMap;
 
 use self::groups::Fleet;
+use self::restarts::Restarts;
 use self::standbys::Standbys;
 use self::world::World;
 
@@ -31,6 +33,17 @@ fn running_nodes_keep_their_resources_if_new_nodes_connect_first_after_a_restart
         }
         world.finish().await;
         world.judge.faults
+    });
+}
+
+#[test]
+fn a_restart_takes_no_resource_from_a_running_node_and_gives_it_no_untested_change() {
+    check(32, async |seed| {
+        let mut world = Restarts::start(seed).await;
+        for _ in 0..ACTIONS {
+            world.act().await;
+        }
+        world.finish().await
     });
 }
 
