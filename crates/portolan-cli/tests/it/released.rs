@@ -56,6 +56,12 @@ const LINES: &[&str] = &[
     "plan a b --markdown --fail-on weights",
     "plan a b --markdown --fail-on gained",
     "plan a b --markdown --fail-on settings",
+    "serve dir --claims-as-subscriptions --harmless-filter a --harmless-filter b",
+    "serve dir --etcd https://127.0.0.1:1,https://127.0.0.1:2 --etcd-prefix /a/ --etcd-ca a --etcd-cert b --etcd-key c",
+    "serve dir --etcd http://127.0.0.1:1 --etcd-user a --etcd-password-file b --admin 2 --admin-url http://127.0.0.1:2",
+    "check a --harmless-filter a",
+    "explain dir http://a/ --harmless-filter a",
+    "plan a b --harmless-filter a",
 ];
 
 /// Lines that also take [`CONNECTION`].
@@ -108,6 +114,7 @@ const DEFAULTS: &[(&str, &str, &str)] = &[
     ("serve", "--log-format", "text"),
     ("serve", "--soak", "30s"),
     ("serve", "--quorum", "3"),
+    ("serve", "--etcd-prefix", "/portolan/"),
     ("check", "--format", "text"),
     ("export", "--warming-time", "2s"),
     ("export", "--grace-period", "5s"),
