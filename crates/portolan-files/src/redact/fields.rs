@@ -6,6 +6,9 @@ use prost_reflect::{FieldDescriptor, MessageDescriptor};
 /// Fields of a `DataSource` that only locate a secret.
 const LOCATIONS: [&str; 3] = ["filename", "environment_variable", "watched_directory"];
 
+/// The id of the client that owns an API key. Envoy forwards it to backends in a header.
+const API_CLIENT: &str = "envoy.extensions.filters.http.api_key_auth.v3.Credential.client";
+
 /// Whether the values of a field are secrets, at any depth.
 pub(crate) fn is_sensitive(field: &FieldDescriptor) -> bool {
     is_sensitive_field(field.full_name())
@@ -23,8 +26,8 @@ pub(super) enum Sensitivity {
     Public,
     /// It is in a sensitive field.
     Secret,
-    /// It is the path or the variable of a secret on the client. Envoy hides it in its own dump, so the printer does too.
-    Location,
+    /// It only identifies a secret, by its path, its variable or its owner. Envoy hides it in its own dump, so the printer does too.
+    Identifier,
 }
 
 impl Sensitivity {
@@ -32,7 +35,8 @@ impl Sensitivity {
     pub(super) fn of(self, field: &FieldDescriptor) -> Self {
         match self {
             Self::Public if is_sensitive(field) => Self::Secret,
-            Self::Secret if LOCATIONS.contains(&field.name()) => Self::Location,
+            Self::Secret if LOCATIONS.contains(&field.name()) => Self::Identifier,
+            Self::Secret if field.full_name() == API_CLIENT => Self::Identifier,
             inherited => inherited,
         }
     }

@@ -246,7 +246,7 @@ impl Redactor {
         self.found |= without_keys.is_some();
         match sensitivity {
             Sensitivity::Public => without_keys,
-            Sensitivity::Secret | Sensitivity::Location => Some(REDACTED.into()),
+            Sensitivity::Secret | Sensitivity::Identifier => Some(REDACTED.into()),
         }
     }
 }

@@ -124,6 +124,13 @@ fn the_values_of_a_secret_include_its_start_before_a_nul() {
 }
 
 #[test]
+fn the_id_of_an_api_client_is_no_secret() {
+    let credentials = json!([{ "key": "hush", "client": "payments" }]);
+    let keys = json!({ "@type": format!("{TYPE}{KEYS}"), "credentials": credentials });
+    assert_eq!(values_of(keys), ["aHVzaA==", "hush"]);
+}
+
+#[test]
 fn a_typed_struct_with_mistakes_has_the_values_that_its_json_has() {
     let credentials = json!([{ "key": "one" }, { "key": 123 }, { "key:two": null }]);
     let message = json!({
