@@ -65,6 +65,11 @@ impl ClientFeatures {
         self.is_envoy
     }
 
+    /// Whether the client is known to send the error of one response with the nonce and the version of a later one.
+    pub(crate) const fn sends_late_nacks(self) -> bool {
+        self.is_envoy
+    }
+
     /// Whether the client may wrongly expect updates of the names that it only claims. Envoy subscribes again to each name that it
     /// needs. Its other claims are resources of a wildcard or of an alias.
     pub(crate) const fn may_lose_claims(self) -> bool {

@@ -293,13 +293,15 @@ impl Session {
         self.client.needs_turn = true;
     }
 
-    /// The resources of the response with this nonce, unless the client has ACKed or NACKed it already.
+    /// The resources that a NACK with this nonce can quote: those of all unanswered responses of its type. Returns `None` if the
+    /// nonce belongs to none of these responses.
     #[doc(hidden)]
     #[must_use]
-    pub fn resources_in_flight(&self, type_url: &str, nonce: &str) -> Option<&Selection> {
+    pub fn resources_in_flight(&self, type_url: &str, nonce: &str) -> Option<Vec<Selection>> {
         let mut types = self.client.types.iter();
         let state = types.find(|state| state.url().as_str() == type_url)?;
-        state.in_flight.resources(Nonce::parse(nonce)?)
+        state.in_flight.names(Nonce::parse(nonce)?)?;
+        Some(state.in_flight.resources().cloned().collect())
     }
 
     /// Whether the session left resources unsent because the client named their versions from an earlier stream.

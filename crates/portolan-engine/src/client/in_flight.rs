@@ -67,6 +67,10 @@ impl SentResponse {
         }
     }
 
+    pub(crate) fn resources(&self) -> Option<&Selection> {
+        self.resources.as_ref()
+    }
+
     pub(crate) fn is_heartbeat(&self) -> bool {
         self.is_heartbeat
     }
@@ -171,6 +175,13 @@ impl InFlight {
         })
     }
 
+    /// Gives a response the names of all older ones, and forgets those.
+    pub(crate) fn merge_through(&mut self, nonce: Nonce) {
+        if let Some(merged) = self.nack_through(nonce) {
+            self.responses.push_front(merged);
+        }
+    }
+
     /// Adds names to the oldest response.
     pub(crate) fn inherit(&mut self, names: ResponseNames) {
         if let Some(oldest) = self.responses.pop_front() {
@@ -198,10 +209,19 @@ impl InFlight {
         Some(&self.responses[at].names)
     }
 
-    /// The resources of a response without an ACK or NACK.
-    pub(crate) fn resources(&self, nonce: Nonce) -> Option<&Selection> {
-        let at = self.position(nonce)?;
-        self.responses[at].resources.as_ref()
+    /// The resources of each response without an ACK or NACK.
+    pub(crate) fn resources(&self) -> impl Iterator<Item = &Selection> {
+        let unanswered = self
+            .responses
+            .iter()
+            .filter(|response| !response.is_answered);
+        unanswered.filter_map(SentResponse::resources)
+    }
+
+    /// The unanswered response with this nonce and all older ones, newest first. Empty if there is no such response.
+    pub(crate) fn back_from(&self, nonce: Nonce) -> impl Iterator<Item = &SentResponse> {
+        let count = self.position(nonce).map_or(0, |at| at + 1);
+        self.responses.range(..count).rev()
     }
 
     /// Takes out the response that a delta client NACKed, without the names that a later response holds too.

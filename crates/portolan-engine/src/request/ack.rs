@@ -1,5 +1,5 @@
 //! Reads ACKs and NACKs. A request with an error is a NACK, whatever the error's code and the request's version are (C-099 to
-//! C-101).
+//! C-101). `late_nack` decides which response it concerns.
 
 use alloc::string::String;
 
@@ -13,7 +13,7 @@ use crate::{ErrorDetail, Event, Nonce, Variant};
 /// Longest part of a foreign nonce that an event repeats.
 const MAX_ECHO: usize = 64;
 /// The code of Envoy's NACKs.
-const INTERNAL: i32 = 13;
+pub(super) const INTERNAL: i32 = 13;
 const SKIPPED: &str = "Envoy NACKed this version earlier, and does not load it again";
 /// The errors of Envoy's unified mux for a SotW response that lacks a secret or an extension configuration.
 const LACKING: [&str; 2] = ["Missing SDS resources", "Unexpected number of resources"];

@@ -3,6 +3,7 @@
 mod ack;
 mod delta;
 mod escape;
+mod late_nack;
 mod limits;
 mod new_type;
 mod sotw;

@@ -1,4 +1,4 @@
-use alloc::string::String;
+use alloc::string::{String, ToString};
 
 use portolan_core::Snapshot;
 
@@ -13,7 +13,7 @@ const MAX_VERSION: usize = 256;
 
 pub(super) fn handle(
     client: &mut Client,
-    request: SotwRequest,
+    mut request: SotwRequest,
     published: Option<&Snapshot>,
 ) -> Result<Option<NewType>, ProtocolError> {
     let (at, is_first) = client.requested_type(&request.type_url)?;
@@ -22,6 +22,14 @@ pub(super) fn handle(
     let has_response = client.types[at].in_flight.newest().is_some();
     let starts = is_first || (request.nonce.is_empty() && has_response);
     if !starts {
+        let state = &mut client.types[at];
+        if let Some(rejected) = state.find_late_nack(&request, client.stream.features) {
+            if !state.is_whole() {
+                // The accepted response need not replace the invalid resource, so each earlier one is a suspect.
+                state.in_flight.merge_through(rejected);
+            }
+            client.answered(at, &rejected.to_string(), request.error.take());
+        }
         client.answered(at, &request.nonce, request.error);
     }
     let has_new_names = request.repeated_names.is_none();

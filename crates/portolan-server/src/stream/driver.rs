@@ -489,7 +489,7 @@ impl<'a> Driver<'a> {
         let sent = self
             .session
             .resources_in_flight(request.type_url, request.nonce());
-        let (Some(sent), Some(error)) = (sent.cloned(), inbound.error_mut()) else {
+        let (Some(sent), Some(error)) = (sent, inbound.error_mut()) else {
             return;
         };
         let server = &self.stream.server;

@@ -6,10 +6,11 @@
 //! That schema would add its crates to each build, so `ControlPlane` and `Admin` pass the search to a hidden hook. Types from
 //! `--descriptors` are searched only by content.
 //!
-//! The values come from the NACKed response, because a later publication may lack them. The server searches only the resources that the
+//! The values come from the responses in flight, because a later publication may lack them. All of these responses count, because
+//! Envoy can send the error of one with the nonce of a later one. The server searches only the resources that the
 //! text lists, and each version once. It reads 8 KiB of the text, or the limit of `with_nack_text` if that is higher.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -54,8 +55,8 @@ impl NackSecrets {
         self.search.get_or_init(|| search);
     }
 
-    /// Replaces the secrets in the NACK of a response with the resources `sent`. The session keeps `max_text` bytes of the result.
-    pub(crate) fn redact(&self, error: &mut ErrorDetail, sent: &Selection, max_text: usize) {
+    /// Replaces the secrets in a NACK. `sent` has the resources of each response in flight. The session keeps `max_text` bytes of the result.
+    pub(crate) fn redact(&self, error: &mut ErrorDetail, sent: &[Selection], max_text: usize) {
         let original = error.original();
         let max_read = max_text.max(MIN_READ);
         let mut text = original[..original.len().min(max_read)].to_vec();
@@ -65,7 +66,14 @@ impl NackSecrets {
 
         let readable = String::from_utf8_lossy(&text);
         let list = NackText::read(&readable);
-        let mut rejected: Vec<&Resource> = sent.iter().collect();
+        // Successive SotW responses have mostly the same resources.
+        let mut seen = HashSet::new();
+        let resources = sent.iter().flat_map(Selection::iter);
+        let all = Vec::from_iter(
+            resources
+                .filter(|resource| seen.insert((resource.name().as_str(), resource.identity()))),
+        );
+        let mut rejected = all.clone();
         rejected.retain(|resource| list.lists(resource.name()));
         let names: Vec<&str> = rejected
             .iter()
@@ -74,7 +82,7 @@ impl NackSecrets {
         // A name precedes its error, so even a cut list has each resource that it quotes. Any other message can quote all.
         let has_all_quoted = list.is_complete() || (list.is_envoy_list() && text.len() < MIN_READ);
         if rejected.is_empty() || !has_all_quoted {
-            rejected = sent.iter().collect();
+            rejected = all;
         }
 
         let mut results = Vec::new();
@@ -110,11 +118,12 @@ impl NackSecrets {
     }
 
     /// An upper bound for the work of [`redact`](Self::redact).
-    pub(crate) fn work(sent: &Selection) -> Size {
+    pub(crate) fn work(sent: &[Selection]) -> Size {
         let lengths = sent
             .iter()
+            .flat_map(Selection::iter)
             .map(|resource| resource.entry_len(EntryForm::Sotw));
-        Size(sent.len()).max(Size::of_bytes(lengths.sum()))
+        Size(sent.iter().map(Selection::len).sum()).max(Size::of_bytes(lengths.sum()))
     }
 }
 
@@ -151,6 +160,10 @@ mod tests {
         let listener = |name| Resource::builder(LISTENER, name, format!("key-of-{name}!"));
         let listeners = ["a", "b"].map(|name| listener(name).build().unwrap());
         let sent = Selection::wildcard(&ResourceSet::new(listeners).unwrap());
+        let repaired = Resource::builder(LISTENER, "a", "repaired")
+            .build()
+            .unwrap();
+        let sent = [sent.clone(), sent, Selection::of([repaired])];
         let mut error = ErrorDetail::new(13, message);
         secrets.redact(&mut error, &sent, 4096);
         assert_eq!(error.original(), message.as_bytes());
@@ -171,6 +184,15 @@ mod tests {
             );
         }
         assert_eq!(SEARCHED.take(), [b"key-of-b!"]);
+    }
+
+    #[test]
+    fn a_message_can_quote_a_version_that_a_later_response_has_replaced() {
+        let message = shown(
+            &nack_secrets(),
+            "Error adding/updating listener(s) a: key-of-a!",
+        );
+        assert_eq!(message, "Error adding/updating listener(s) a: [redacted]");
     }
 
     #[test]

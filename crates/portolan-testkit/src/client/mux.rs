@@ -12,6 +12,7 @@ pub(super) struct Mux {
     types: Vec<TypeMux>,
     out: VecDeque<Request>,
     sticky_errors: bool,
+    late_errors: bool,
 }
 
 #[derive(Debug)]
@@ -39,12 +40,19 @@ impl Mux {
             types: Vec::new(),
             out: VecDeque::new(),
             sticky_errors: false,
+            late_errors: false,
         }
     }
 
     /// Repeats an error with every request until the client accepts a response.
     pub(super) fn set_sticky_errors(&mut self, on: bool) {
         self.sticky_errors = on;
+    }
+
+    /// Keeps the error of a withheld SotW answer in the answer that replaces it, as Envoy's legacy mux does.
+    pub(super) fn with_late_errors(mut self, on: bool) -> Self {
+        self.late_errors = on;
+        self
     }
 
     pub(super) fn poll(&mut self) -> Option<Request> {
@@ -117,6 +125,12 @@ impl Mux {
             Variant::Sotw => {
                 let mut request = state.sotw_request(sticky);
                 request.error = error;
+                if self.late_errors
+                    && request.error.is_none()
+                    && let Some(Request::Sotw(unsent)) = state.withheld.last()
+                {
+                    request.error.clone_from(&unsent.error);
+                }
                 request.into()
             }
             _ => {

@@ -11,6 +11,7 @@ mod first_requests;
 mod grpc;
 mod identifiers;
 mod invalid_resources;
+mod late_nacks;
 mod leases;
 mod limits;
 mod model;

@@ -36,6 +36,8 @@ const INTERNAL: i32 = 13;
 ///   at its first bad resource, in an order that depends on names, and nothing waits for that type any more. If a
 ///   resource cannot be decoded, no resource of its response is applied. In delta, resources of a rejected response do
 ///   not count as accepted.
+/// - **Late NACKs**: if the legacy SotW mux rejects clusters while one warms, and then accepts a later response, its answer
+///   has the nonce and the version of the later response, and the error of the rejected one.
 /// - **`ConfigSource`**: secrets, extension configurations and scoped routes are kept by name and `ConfigSource`. A
 ///   reference through [another one](crate::fixture::Fixture::source) waits until the server sends the resource again,
 ///   and causes no request, or an equal one.
@@ -87,7 +89,7 @@ impl EnvoyClient {
     pub fn new(kind: EnvoyMux) -> Self {
         Self {
             kind,
-            mux: Mux::new(kind.variant()),
+            mux: Mux::new(kind.variant()).with_late_errors(kind == EnvoyMux::Legacy),
             validator: Validator::default(),
             clusters: Clusters::default(),
             listeners: Listeners::default(),
