@@ -8,7 +8,33 @@ use portolan_core::{Generation, Name, TypeUrl, Version};
 
 use crate::{Nonce, Variant};
 
-/// Reports what happened in a session. Events do not affect the protocol.
+/// Reports what happens on one stream: a client subscribes, ACKs or NACKs, or the server delays a change.
+///
+/// Use events for your own logs, metrics or status. The server passes each event to `Callbacks::event`, together with the stream and
+/// its node. Match the variants that you need, and ignore the others:
+///
+/// ```
+/// # use portolan_engine::Event;
+/// // Call this function from your implementation of `Callbacks::event`.
+/// fn report(node: &str, event: &Event) {
+///     match event {
+///         Event::Nacked { type_url, message, .. } => eprintln!("{node} NACKed {type_url}: {message}"),
+///         Event::Settled { rejecting: false, .. } => println!("{node} has applied a publication"),
+///         _ => {}
+///     }
+/// }
+/// ```
+///
+/// | to learn that | match |
+/// |---|---|
+/// | the client requests other resources | [`SubscriptionChanged`](Self::SubscriptionChanged) |
+/// | the client has answered one response | [`Acked`](Self::Acked), [`Nacked`](Self::Nacked) |
+/// | the client has answered a whole publication | [`Settled`](Self::Settled) |
+/// | a route waits for its new cluster | [`UpdateDelayed`](Self::UpdateDelayed), [`UpdateDelayEnded`](Self::UpdateDelayEnded) |
+/// | a route was sent before its cluster was active | [`SteppedAside`](Self::SteppedAside) |
+///
+/// Events do not affect the protocol. A program that drives a session without the server takes them from
+/// [`Session::poll_event`](crate::Session::poll_event).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -41,7 +67,7 @@ pub enum Event {
         /// The publication that the response was made from.
         generation: Generation,
     },
-    /// The client NACKed a response. There is one event per response (C-110).
+    /// The client NACKed a response. There is one event per response.
     Nacked {
         /// The type.
         type_url: TypeUrl,
@@ -72,14 +98,14 @@ pub enum Event {
         /// The type.
         type_url: TypeUrl,
     },
-    /// The client requested a type that does not exist in its variant of the protocol (C-048). The session does not answer.
+    /// The client requested a type that does not exist in its variant of the protocol. The session does not answer.
     UnsupportedVariant {
         /// The type.
         type_url: TypeUrl,
         /// The variant.
         variant: Variant,
     },
-    /// A SotW client with a wildcard subscribed by name, which ends the wildcard (C-062). With Envoy this is a sign of
+    /// A SotW client with a wildcard subscribed by name, which ends the wildcard. With Envoy this is a sign of
     /// on-demand clusters over SotW, which delete all others.
     WildcardDropped {
         /// The type.
@@ -279,8 +305,8 @@ pub enum StepAsideReason {
     OtherChange,
     /// A request has waited 2 s for an on-demand resource of the unit.
     RequestWaits,
-    /// The unit has waited for the [maximum delay](crate::SafeTimes::with_max_update_delay), or for 2 s if its cluster is neither new to
-    /// the client nor a canary.
+    /// The unit has waited for the [maximum delay](crate::SafeTimes::with_max_update_delay), or for 2 s where that delay does not
+    /// apply.
     TimeLimit,
     /// The publication is urgent, or [`end_delays`](crate::Session::end_delays) was called.
     Overridden,

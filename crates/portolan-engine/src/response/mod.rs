@@ -2,7 +2,7 @@
 //!
 //! | step | modules |
 //! |---|---|
-//! | choosing the next type | `turn` |
+//! | choosing the next type | `turn`, `paced_changes` |
 //! | comparing the publication with the delivered resources | `diff`, `lookups` |
 //! | composing the response of a type | `compose`, which calls `full_state` or `partial` and returns an `outcome` with a `payload`; `sotw_secrets`, `resource_errors` |
 //! | re-sending unchanged resources | `resend_endpoints`, `resend_hosts`, `resend_for_config_source`, `resend_resumed`; for TTLs `refresh`, for `endpoint_stale_after` `renew_leases` |
@@ -20,6 +20,7 @@ mod find_invalid;
 mod full_state;
 mod lookups;
 mod outcome;
+mod paced_changes;
 mod partial;
 mod payload;
 mod record;

@@ -11,6 +11,7 @@ use portolan_core::{
 };
 
 use super::compose::compose;
+use super::paced_changes::PacedChanges;
 use super::record::EndedTurn;
 use super::{Changes, Context, Outcome, Payload, version};
 use crate::client::{Client, ReplyReason, TypeState};
@@ -27,8 +28,12 @@ pub(crate) struct Turns {
     initial: Option<Snapshot>,
     /// Whether the last turn sent all subscribed resources, and the view knew their names when the turn loaded. Only then
     /// does a publication that the view skipped contain nothing for the client.
+    ///
+    /// A load first reads the flag, and then sets it if the view has all subscriptions. The end of the turn can only clear it. A wrong
+    /// `false` costs a larger comparison, but a wrong `true` would count unsent resources as delivered.
     was_complete: bool,
-    /// Whether the last turn ended without a settlement.
+    /// Whether the last turn ended without a settlement. While it is set, each turn passes a record to the view. So only the first
+    /// turn after a settlement can omit its record.
     was_unsettled: bool,
 }
 
@@ -40,26 +45,20 @@ pub(super) struct Turn {
     snapshot: Snapshot,
     /// The number of types that the client had requested when the turn loaded.
     known_types: usize,
-    /// The type that was compared last.
+    /// The rank and the URL of the type that was compared last. It only rises, so a turn compares each type at most once.
     last: Option<(u16, TypeUrl)>,
     paced: PacedChanges,
-    /// Whether the client was sent everything that it subscribes to.
+    /// Whether the client was sent everything that it subscribes to, in the types up to `last`. Only a complete turn can settle.
+    ///
+    /// Between two types, it equals `incomplete.is_empty() && !awaits_lookup`. During `send_type`, it describes only that type.
     is_complete: bool,
-    /// The types of which the client lacks a permitted change.
+    /// The types of which the client lacks a permitted change. A change that a transition delays is not permitted, and does not count.
     incomplete: Vec<TypeUrl>,
-    /// Whether the client waits for a pending name. The turn is then incomplete, but the client has the others of the type.
+    /// Whether the client waits for a pending name. It stays set for the rest of the turn. The turn is then incomplete, but the name
+    /// adds no type to `incomplete`, because the client has the other resources of its type.
     awaits_lookup: bool,
+    /// These parts already count as delivered, so the turn sends them before it compares another type or yields to a new turn.
     rest: Option<Rest>,
-}
-
-/// Changes that wait until the client has read the previous response of their type.
-#[derive(Debug, Default)]
-struct PacedChanges {
-    /// The first type with new or changed resources that wait. Types that may refer to them wait too, so that no route
-    /// overtakes its cluster. Removals delay no other type.
-    first: Option<(u16, TypeUrl)>,
-    /// Whether changes of any type wait, removals included.
-    any: bool,
 }
 
 /// The remaining parts of a split response.
@@ -563,19 +562,6 @@ impl Client {
                 state.subscription.names_mut().rebase(set);
                 state.delivered.replace(set);
             }
-        }
-    }
-}
-
-impl PacedChanges {
-    fn note(&mut self, state: &TypeState, outcome: &Outcome) {
-        if state.resource_type.unordered() || outcome.is_complete {
-            return;
-        }
-        self.any = true;
-        if outcome.delays_upserts {
-            let place = || (state.resource_type.rank(), state.url().clone());
-            self.first.get_or_insert_with(place);
         }
     }
 }
