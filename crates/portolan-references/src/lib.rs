@@ -15,6 +15,7 @@ mod names;
 #[doc(hidden)]
 pub mod pieces;
 mod schema;
+mod shares;
 mod subsets;
 mod walk;
 mod wire;
@@ -34,6 +35,8 @@ pub use self::health::has_only_unhealthy;
 pub use self::moves::{Moves, Shift};
 #[doc(hidden)]
 pub use self::names::inner_name;
+#[doc(hidden)]
+pub use self::shares::is_idle;
 #[doc(hidden)]
 pub use self::subsets::loses_subset;
 

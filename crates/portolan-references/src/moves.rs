@@ -2,7 +2,7 @@
 //!
 //! Say the route for `/search` changes from `search` to 95 % `search` and 5 % `canary`. That is a [`Shift`] from `search` to `canary`.
 //! A route for `/beta` that the same change adds is no shift, because the old virtual host has no route with its match. It counts as
-//! another change, like a new timeout or filter.
+//! another change, like a new filter. A new timeout is a *detail* of the shift if it belongs to `/search`, and otherwise another change.
 //!
 //! The comparison follows the table of [`schema`] through both versions, and skips the parts with equal bytes.
 
@@ -10,9 +10,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Name, References, Resource};
+use portolan_core::{Facts, Name, References, Resource, TypeUrl};
 
-use crate::schema::{self, CHAIN_NAME, CLUSTER_WEIGHTS, Field, Holds, Message, WEIGHT};
+use crate::schema::{self, CHAIN_NAME, DOMAINS, Field, Holds, Message};
+use crate::shares::{Shares, is_idle};
+use crate::walk;
 use crate::wire::{self, Malformed};
 
 /// Deeper messages count as another change. Realistic configurations have about a third of this depth.
@@ -25,8 +27,15 @@ const MAX_DEPTH: usize = 64;
 pub struct Moves {
     /// One entry for each route, proxy or filter of both versions whose clusters get other shares of its requests.
     pub shifts: Vec<Shift>,
-    /// Whether the versions differ in more than clusters and weights.
+    /// Whether the versions differ in more than clusters, weights and the details of shifts.
     pub has_other_change: bool,
+    /// Whether the new version may lack a route, a virtual host or a filter chain. One with another match counts as removed, and so does
+    /// a host that loses a domain.
+    pub has_removal: bool,
+    /// The resources that the added routes, virtual hosts and filter chains use.
+    pub used_by_added: BTreeSet<(TypeUrl, Name)>,
+    /// The resources that any other part may use newly, or more than before.
+    pub used_by_existing: BTreeSet<(TypeUrl, Name)>,
 }
 
 /// The change of the clusters and weights of one route, proxy or filter.
@@ -38,6 +47,25 @@ pub struct Shift {
     pub gaining: Vec<Name>,
     /// The clusters whose share falls.
     pub losing: Vec<Name>,
+    /// Whether a route or proxy shifts requests to another cluster. The service of a filter is none, and neither is another subset.
+    pub is_move: bool,
+}
+
+impl Shift {
+    /// Returns `None` if no share rises.
+    fn between(message: &Message, old: &Shares<'_>, new: &Shares<'_>) -> Option<Self> {
+        let gaining = new.larger_than(old);
+        if gaining.is_empty() {
+            return None;
+        }
+        let losing = old.larger_than(new);
+        let has_other_cluster = gaining.iter().any(|cluster| !losing.contains(cluster));
+        Some(Self {
+            is_move: message.forwards() && has_other_cluster,
+            gaining,
+            losing,
+        })
+    }
 }
 
 impl Moves {
@@ -56,11 +84,29 @@ impl Moves {
         let shift = Shift {
             gaining: after.difference(&before).cloned().collect(),
             losing: before.into_iter().collect(),
+            is_move: false,
         };
         Self {
             shifts: vec![shift],
             has_other_change: true,
+            has_removal: true,
+            ..Self::default()
         }
+    }
+
+    /// Whether the new version has the bytes of the old one, with further ones in one place. That rules out a shift at a fraction of
+    /// the cost of a comparison, and is the usual form of a new virtual host or filter chain.
+    #[must_use]
+    pub fn only_inserts(old: &Resource, new: &Resource) -> bool {
+        const BLOCK: usize = 256;
+        let old = old.body();
+        let new = new.body();
+        let blocks = old.chunks_exact(BLOCK).zip(new.chunks_exact(BLOCK));
+        let mut equal = BLOCK * blocks.take_while(|(old, new)| old == new).count();
+        while equal < old.len() && old.get(equal) == new.get(equal) {
+            equal += 1;
+        }
+        new[equal..].ends_with(&old[equal..])
     }
 
     fn compare(
@@ -75,22 +121,82 @@ impl Moves {
         }
         if depth > MAX_DEPTH {
             self.has_other_change = true;
+            self.has_removal = true;
             return Ok(());
         }
-        let old = Parts::of(message, old)?;
-        let new = Parts::of(message, new)?;
-        if old.rest != new.rest || old.shares.is_empty() != new.shares.is_empty() {
+        if let Some(discovers) = &message.discovers {
+            let before = used(&walk::discovered_by(discovers, old)?);
+            let after = used(&walk::discovered_by(discovers, new)?);
+            self.used_by_existing
+                .extend(after.difference(&before).cloned());
+        }
+        if std::ptr::eq(message, &schema::HOST) && loses_domain(old, new) {
+            self.has_removal = true;
+        }
+        self.compare_parts(
+            message,
+            &Parts::of(message, old)?,
+            &Parts::of(message, new)?,
+            depth,
+        )
+    }
+
+    fn compare_parts(
+        &mut self,
+        message: &'static Message,
+        old: &Parts<'_>,
+        new: &Parts<'_>,
+        depth: usize,
+    ) -> Result<(), Malformed> {
+        let earlier_shifts = self.shifts.len();
+        self.compare_shares(message, &old.shares, &new.shares)?;
+        let mut changed_details = Vec::new();
+        for (position, field) in message.fields.iter().enumerate() {
+            let old = &old.nested[position];
+            let new = &new.nested[position];
+            if !message.is_detail(field.number) {
+                self.compare_lists(field, old, new, depth)?;
+            } else if old != new {
+                changed_details.push((field, old, new));
+            }
+        }
+
+        // The details come last, because the shift of a route is in its action.
+        let has_move = self.shifts[earlier_shifts..]
+            .iter()
+            .any(|shift| shift.is_move);
+        for (field, old, new) in changed_details {
+            if !has_move {
+                self.compare_lists(field, old, new, depth)?;
+                continue;
+            }
+            for value in new {
+                self.used_by_existing
+                    .extend(used(&walk::facts_in(field, value)?));
+            }
+        }
+        if old.rest != new.rest || (!has_move && old.details != new.details) {
             self.has_other_change = true;
         }
-        let shift = Shift {
-            gaining: new.shares.larger_than(&old.shares),
-            losing: old.shares.larger_than(&new.shares),
-        };
-        if !shift.gaining.is_empty() {
-            self.shifts.push(shift);
+        Ok(())
+    }
+
+    fn compare_shares(
+        &mut self,
+        message: &Message,
+        old: &Shares<'_>,
+        new: &Shares<'_>,
+    ) -> Result<(), Malformed> {
+        if old.is_empty() != new.is_empty() {
+            self.has_other_change = true;
         }
-        for (position, field) in message.fields.iter().enumerate() {
-            self.compare_lists(field, &old.nested[position], &new.nested[position], depth)?;
+        // An entry that gets a header beside a move is no new destination. Without a move, the header is the change.
+        let shift = Shift::between(message, &old.without_details()?, &new.without_details()?)
+            .or_else(|| Shift::between(message, old, new));
+        if let Some(shift) = shift {
+            let gaining = shift.gaining.iter().map(|name| (CLUSTER, name.clone()));
+            self.used_by_existing.extend(gaining);
+            self.shifts.push(shift);
         }
         Ok(())
     }
@@ -126,45 +232,62 @@ impl Moves {
         for (new_position, value) in new.iter().enumerate() {
             let key = key_of(field, value)?;
             let Some(old_position) = positions.get_mut(&key).and_then(VecDeque::pop_front) else {
-                self.has_other_change = true;
+                self.note_new_value(field, value)?;
                 continue;
             };
             if is_ordered && old_position != new_position {
                 self.has_other_change = true;
             }
-            self.compare_values(&field.holds, old[old_position], value, depth + 1)?;
+            if !self.compare_values(&field.holds, old[old_position], value, depth + 1)? {
+                self.note_new_value(field, value)?;
+            }
+        }
+        if selects(field) && positions.values().any(|unpaired| !unpaired.is_empty()) {
+            self.has_removal = true;
         }
         Ok(())
     }
 
+    /// Notes a value that has no comparable old one.
+    fn note_new_value(&mut self, field: &'static Field, value: &[u8]) -> Result<(), Malformed> {
+        self.has_other_change = true;
+        let used = used(&walk::facts_in(field, value)?);
+        if selects(field) {
+            self.used_by_added.extend(used);
+        } else {
+            self.used_by_existing.extend(used);
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the values differ, and are not messages of the same known type.
     fn compare_values(
         &mut self,
         holds: &'static Holds,
         old: &[u8],
         new: &[u8],
         depth: usize,
-    ) -> Result<(), Malformed> {
+    ) -> Result<bool, Malformed> {
         if old == new {
-            return Ok(());
+            return Ok(true);
         }
         match holds {
-            Holds::Message(message) => return self.compare(message, old, new, depth),
+            Holds::Message(message) => self.compare(message, old, new, depth)?,
             Holds::Entry(held) => {
                 return self.compare_values(held, value_of(old)?, value_of(new)?, depth);
             }
             Holds::Any => {
                 let url = wire::get_text(new, 1)?;
                 let name = url.rsplit_once('/').map_or("", |(_, name)| name);
-                if url == wire::get_text(old, 1)?
-                    && let Some(message) = schema::in_any(name)
-                {
-                    return self.compare(message, value_of(old)?, value_of(new)?, depth);
-                }
+                let has_same_type = url == wire::get_text(old, 1)?;
+                let Some(message) = schema::in_any(name).filter(|_| has_same_type) else {
+                    return Ok(false);
+                };
+                self.compare(message, value_of(old)?, value_of(new)?, depth)?;
             }
-            Holds::Name(..) | Holds::SelectedSecret => {}
+            Holds::Name(..) | Holds::SelectedSecret => return Ok(false),
         }
-        self.has_other_change = true;
-        Ok(())
+        Ok(true)
     }
 }
 
@@ -174,7 +297,9 @@ struct Parts<'a> {
     shares: Shares<'a>,
     /// The other values of each field in the schema.
     nested: Vec<Vec<&'a [u8]>>,
-    /// The encoded fields that the schema does not have.
+    /// The encoded fields that the schema does not have, and that can be details of a shift.
+    details: Vec<&'a [u8]>,
+    /// The other encoded fields that the schema does not have.
     rest: Vec<&'a [u8]>,
 }
 
@@ -183,6 +308,7 @@ impl<'a> Parts<'a> {
         let mut parts = Self {
             shares: Shares::default(),
             nested: vec![Vec::new(); message.fields.len()],
+            details: Vec::new(),
             rest: Vec::new(),
         };
         for field in protobuf::fields(body).encoded() {
@@ -192,7 +318,11 @@ impl<'a> Parts<'a> {
                 .iter()
                 .position(|known| known.number == number);
             let (Some(position), Value::Bytes(value)) = (position, value) else {
-                parts.rest.push(encoded);
+                if message.is_detail(number) {
+                    parts.details.push(encoded);
+                } else {
+                    parts.rest.push(encoded);
+                }
                 continue;
             };
             match &message.fields[position].holds {
@@ -207,63 +337,6 @@ impl<'a> Parts<'a> {
         }
         Ok(parts)
     }
-}
-
-/// The weight of each destination of a route. A destination is a cluster with the other fields of its entry, which can select a
-/// subset or add a header.
-#[derive(Default)]
-struct Shares<'a> {
-    weights: BTreeMap<(&'a str, Vec<u8>), u64>,
-    total: u64,
-}
-
-impl<'a> Shares<'a> {
-    fn is_empty(&self) -> bool {
-        self.total == 0
-    }
-
-    fn add(&mut self, cluster: &'a str, other_fields: Vec<u8>, weight: u32) {
-        *self.weights.entry((cluster, other_fields)).or_default() += u64::from(weight);
-        self.total += u64::from(weight);
-    }
-
-    fn add_weighted(&mut self, weighted_clusters: &'a [u8]) -> Result<(), Malformed> {
-        for entry in wire::at(weighted_clusters, &[CLUSTER_WEIGHTS.1])? {
-            let mut other_fields = Vec::new();
-            for field in protobuf::fields(entry).encoded() {
-                let (number, _, encoded) = field?;
-                if number != schema::WEIGHTED_NAME.1 && number != WEIGHT.1 {
-                    other_fields.extend_from_slice(encoded);
-                }
-            }
-            let cluster = wire::get_text(entry, schema::WEIGHTED_NAME.1)?;
-            self.add(cluster, other_fields, weight_of(entry)?);
-        }
-        Ok(())
-    }
-
-    /// The clusters that get a larger part of the requests than in `other`.
-    fn larger_than(&self, other: &Self) -> Vec<Name> {
-        let mut larger = Vec::new();
-        for (destination, &weight) in &self.weights {
-            let other_weight = other.weights.get(destination).copied().unwrap_or(0);
-            let scaled = u128::from(weight) * u128::from(other.total);
-            let other_scaled = u128::from(other_weight) * u128::from(self.total);
-            if scaled > other_scaled {
-                larger.push(Name::from(destination.0));
-            }
-        }
-        larger
-    }
-}
-
-/// The weight in an entry of `weighted_clusters`: a wrapper in a route, and a number in a TCP proxy. Envoy rejects an entry without one.
-pub(super) fn weight_of(entry: &[u8]) -> Result<u32, Malformed> {
-    let weight = match wire::get_bytes(entry, WEIGHT.1)? {
-        Some(wrapper) => wire::get_varint(wrapper, 1)?.unwrap_or(0),
-        None => wire::get_varint(entry, WEIGHT.1)?.unwrap_or(1),
-    };
-    Ok(weight as u32)
 }
 
 /// Identifies a value among those of a repeated field. The first field is the match of a route or filter chain, the name of a virtual
@@ -282,6 +355,27 @@ fn key_of<'a>(field: &Field, value: &'a [u8]) -> Result<&'a [u8], Malformed> {
 
 fn holds(field: &Field, message: &'static Message) -> bool {
     matches!(field.holds, Holds::Message(held) if std::ptr::eq(held, message))
+}
+
+/// Whether a field has routes, virtual hosts or filter chains.
+fn selects(field: &Field) -> bool {
+    matches!(field.holds, Holds::Message(held) if held.selects())
+}
+
+fn loses_domain(old_host: &[u8], new_host: &[u8]) -> bool {
+    let kept = BTreeSet::from_iter(protobuf::repeated(new_host, DOMAINS.1));
+    protobuf::repeated(old_host, DOMAINS.1).any(|domain| !kept.contains(domain))
+}
+
+/// The referenced resources, without idle clusters.
+fn used(facts: &Facts) -> BTreeSet<(TypeUrl, Name)> {
+    let references = facts
+        .references()
+        .iter()
+        .filter(|reference| !is_idle(reference));
+    references
+        .map(|reference| (reference.target().clone(), reference.name().clone()))
+        .collect()
 }
 
 /// The value of an `Any` or of a map entry.

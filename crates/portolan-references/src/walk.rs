@@ -14,8 +14,8 @@ use portolan_core::well_known::{FILTER_CHAIN, LISTENER, ROUTE, SECRET, VIRTUAL_H
 use portolan_core::{Facts, SourceId, Strength, TypeUrl};
 
 use super::field_path::{self, Step};
-use super::moves::weight_of;
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
+use super::shares::weight_of;
 use super::wire::{self, Malformed};
 
 /// A route configuration has about one reference for this number of bytes, if its hosts are simple.
@@ -79,17 +79,7 @@ pub(super) fn facts(
     };
     let has_optional_mirrors = *type_url == VIRTUAL_HOST
         || (*type_url == ROUTE && !is_on(body, schema::VALIDATE_CLUSTERS.1)?);
-    let mut walk = Walk {
-        found: ReferenceCollector::with_capacity(expected),
-        may_choose_cluster: false,
-        path: Vec::new(),
-        needed: false,
-        has_optional_mirrors,
-        in_mirror: false,
-        has_zero_weight: false,
-        chains: None,
-        secrets: None,
-    };
+    let mut walk = Walk::new(expected, has_optional_mirrors);
     walk.message(message, body)?;
     if *type_url == LISTENER {
         walk.discover_chains(body)?;
@@ -101,7 +91,38 @@ pub(super) fn facts(
     Ok(facts.naming_all_clusters())
 }
 
+/// The references in one value of a field. Their paths and strengths lack the context of the resource.
+pub(super) fn facts_in(field: &'static Field, value: &[u8]) -> Result<Facts, Malformed> {
+    let mut walk = Walk::new(0, false);
+    walk.field(field, 0, value)?;
+    Ok(walk.found.into_facts())
+}
+
+/// The reference to the resource that a message itself requests, such as the route configuration of `rds`.
+pub(super) fn discovered_by(
+    discovers: &'static Discovers,
+    body: &[u8],
+) -> Result<Facts, Malformed> {
+    let mut walk = Walk::new(0, false);
+    walk.discover(discovers, body)?;
+    Ok(walk.found.into_facts())
+}
+
 impl<'a> Walk<'a> {
+    fn new(expected_references: usize, has_optional_mirrors: bool) -> Self {
+        Self {
+            found: ReferenceCollector::with_capacity(expected_references),
+            may_choose_cluster: false,
+            path: Vec::new(),
+            needed: false,
+            has_optional_mirrors,
+            in_mirror: false,
+            has_zero_weight: false,
+            chains: None,
+            secrets: None,
+        }
+    }
+
     fn message(&mut self, message: &'static Message, body: &'a [u8]) -> Result<(), Malformed> {
         if self.path.len() > MAX_DEPTH {
             return Ok(());

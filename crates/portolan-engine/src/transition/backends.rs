@@ -8,7 +8,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use portolan_core::{Name, Reference, Resource, ResourceSet, Snapshot, Strength};
+use portolan_core::{Name, Resource, ResourceSet, Snapshot};
 use portolan_references::loses_subset;
 use portolan_references::pieces::{Piece, Pieces, decides};
 
@@ -96,9 +96,8 @@ impl ReplacedBackends {
             let old_users = pieces.old_users([backend.clone()]);
             let mut users = index.units_with(&old_users);
             users.extend(&users_of_any);
-            // These searches are expensive, so they run only if a user needs them.
+            // This search is expensive, so it runs only if a user needs it.
             let mut differing = None;
-            let mut senders = None;
             for position in users {
                 let unit = &mut units[position];
                 if unit.obstacle.is_some() {
@@ -113,12 +112,7 @@ impl ReplacedBackends {
                         continue;
                     }
                 }
-                let senders = senders.get_or_insert_with(|| {
-                    index.units_with(&without_idle_users(cx, pieces, old, backend, &old_users))
-                });
-                if senders.contains(&position) || users_of_any.contains(&position) {
-                    unit.obstacle = Some(Obstacle::by(*reason, &backend.name));
-                }
+                unit.obstacle = Some(Obstacle::by(*reason, &backend.name));
             }
         }
 
@@ -152,58 +146,6 @@ impl UnitIndex {
         let positions = pieces.iter().filter_map(|piece| self.0.get(&piece.key()));
         positions.copied().collect()
     }
-}
-
-/// Whether a reference names a cluster that answers no request, because it has the weight 0 or is a mirror. A soft reference can be
-/// the destination of a plug-in.
-pub(super) fn is_idle(reference: &Reference) -> bool {
-    reference.strength() == Strength::Hard && !reference.gets_requests()
-}
-
-/// The old `users` of a backend, except those that reach it only through [idle](is_idle) references.
-fn without_idle_users(
-    cx: &Context<'_>,
-    pieces: &Pieces<'_>,
-    old: &Snapshot,
-    backend: &Piece,
-    users: &BTreeSet<Piece>,
-) -> BTreeSet<Piece> {
-    let cluster_type = cx.cluster_type.url();
-    let mut clusters = BTreeSet::new();
-    for piece in users.iter().chain([backend]) {
-        if piece.type_url == *cluster_type {
-            clusters.insert(&piece.name);
-        }
-    }
-
-    let mut senders = BTreeSet::new();
-    let mut has_idle_reference = false;
-    for user in users {
-        if user.type_url == *cluster_type {
-            continue;
-        }
-        let Some(resource) = old.set(&user.type_url).and_then(|set| set.get(&user.name)) else {
-            // An unknown version can have any weights.
-            senders.insert(user.clone());
-            continue;
-        };
-        for reference in cx.facts(resource).references() {
-            if reference.target() != cluster_type || !clusters.contains(reference.name()) {
-                continue;
-            }
-            if is_idle(reference) {
-                has_idle_reference = true;
-            } else {
-                senders.insert(user.clone());
-            }
-        }
-    }
-    if !has_idle_reference {
-        return users.clone();
-    }
-    let above = pieces.old_users(senders.iter().cloned());
-    senders.extend(above);
-    senders
 }
 
 /// `Pieces` only compares known versions of the types that decide about a request.

@@ -133,11 +133,11 @@ impl DelayedUpdates {
         let mut restored = previous_stream.waits();
         restored.note_publication(cx);
         self.deadline = None;
-        let ack_blockers = candidates.new_clusters.ack_blockers();
 
         for unit in candidates.units {
             let clusters = candidates.new_clusters.of_unit(&unit);
             let mut wait = Wait::continued(cx, &unit, &clusters, &last_plan, &restored);
+            let ack_blockers = candidates.new_clusters.ack_blockers(&unit);
             let ends = wait.update(cx, &unit, &clusters, ack_blockers);
             let Some(slowest) = ends.iter().max_by_key(|end| end.at) else {
                 // All new clusters of this unit are active.
@@ -151,8 +151,13 @@ impl DelayedUpdates {
                 continue;
             }
 
-            plan.events
-                .extend(stepped_aside(changes, &unit, &clusters, &ends));
+            plan.events.extend(stepped_aside(
+                changes,
+                &unit,
+                &clusters,
+                &ends,
+                candidates.spans_reconnect,
+            ));
             self.warming.note_early_commit();
             // A static cluster is active when it arrives. Its unit only waited for a possible NACK.
             let is_ready = ends.iter().all(|end| end.limit == Limit::Nack);

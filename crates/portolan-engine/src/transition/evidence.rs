@@ -5,14 +5,19 @@
 //! | the route now goes to | evidence | wait |
 //! |---|---|---|
 //! | the new cluster `v2`, whose first health check takes 6 s | `v2` is on its way | 6 s |
-//! | 95 % `v1` and 5 % `v2`, whose assignment is empty | the change is only a canary | until `v2` has endpoints, at most 20 s |
+//! | 95 % `v1` and 5 % `v2`, whose assignment is empty | the change only shifts requests to an empty cluster | until `v2` has endpoints, at most 20 s |
+//! | the same, with another timeout and name in traces | the same, because these are details of the shift | the same |
 //! | the same, and the publication also blocks `/admin` | none | 2 s |
+//! | the ready cluster `v2`, and an added route goes to the new cluster `shop`, which never starts | none, because a new service holds no move | 2 s |
 //! | the cluster `old`, which the client ACKed yesterday and which has no assignment | none | 2 s |
 //!
 //! Evidence only permits the long wait. The preconditions of a delay and the changes of others can still end it earlier. So a case that
 //! this file does not know costs 2 s, and a new reason for a long wait belongs here and nowhere else.
 
-use portolan_core::Name;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use portolan_core::{Name, Snapshot};
 use portolan_references::Moves;
 
 use super::changes::TypeChange;
@@ -20,6 +25,8 @@ use super::client_state::Status;
 use super::context::Context;
 use super::empty_clusters::{is_working, lacks_endpoints};
 use super::known_clusters::Novelty;
+use super::plan::Key;
+use super::units::Unit;
 use super::warming::NewCluster;
 
 /// Why a unit may wait for a cluster for longer than the short wait.
@@ -30,8 +37,8 @@ pub(super) enum Evidence {
     /// The same as a guess. A resumed Envoy that has not requested clusters is warming one, and the change was pending at its
     /// reconnect. The server does not know the previous stream.
     PendingAtReconnect,
-    /// The cluster is empty, and the unit [only shifts requests](is_only_a_canary) to such clusters.
-    Canary,
+    /// The cluster is empty, and the unit [only shifts requests](only_shifts_to_empty) to such clusters.
+    ShiftToEmpty,
     /// The client NACKed the cluster, so the new version of the unit cannot work.
     Nack,
     /// The cluster is removed, and the server cannot send that before the client requests clusters.
@@ -55,6 +62,9 @@ impl Evidence {
         if cluster.novelty == Novelty::Removed {
             return Some(Self::PendingRemoval);
         }
+        if cluster.is_new_service_beside_move {
+            return None;
+        }
         if cluster.status != Status::Acked && !is_ack_hidden {
             // A running wait keeps its evidence until the client has the assignment too. Envoy ACKs and reports a cluster without
             // one after its fetch timeout, and other clients do at once.
@@ -68,16 +78,20 @@ impl Evidence {
                 return Some(Self::PendingAtReconnect);
             }
         }
-        if cluster.is_empty_target && cluster.is_in_canary {
-            return Some(Self::Canary);
+        if cluster.is_empty_target && cluster.is_in_shift_to_empty {
+            return Some(Self::ShiftToEmpty);
         }
         None
     }
 }
 
 /// Whether the change of a resource only shifts requests from clusters with endpoints to empty ones. A wait then withholds nothing
-/// but failures.
-pub(super) fn is_only_a_canary(cx: &Context<'_>, clusters: &TypeChange<'_>, moves: &Moves) -> bool {
+/// but failures, and the details of the shifting routes.
+pub(super) fn only_shifts_to_empty(
+    cx: &Context<'_>,
+    clusters: &TypeChange<'_>,
+    moves: &Moves,
+) -> bool {
     if moves.has_other_change {
         return false;
     }
@@ -93,4 +107,81 @@ pub(super) fn is_only_a_canary(cx: &Context<'_>, clusters: &TypeChange<'_>, move
         }
     }
     true
+}
+
+/// The clusters that only the added routes, virtual hosts, filter chains and listeners of a unit use, if the unit also moves an
+/// existing route. The old backend of that route may end soon, so the move must not wait long for a service that has no users yet.
+///
+/// There are none if the unit removes something. An added route can then be an old one with another match, and has its requests.
+pub(super) fn new_services_beside_move(
+    cx: &Context<'_>,
+    old: &Snapshot,
+    unit: &Unit,
+) -> BTreeSet<Name> {
+    let mut added = BTreeSet::new();
+    let mut changed = Vec::new();
+    for key @ (url, name) in unit.keys() {
+        let before = old.set(url).and_then(|set| set.entry(name));
+        let after = cx.target.set(url).and_then(|set| set.get(name));
+        match (before, after) {
+            (None, Some(_)) => _ = added.insert(key.clone()),
+            (Some(before), Some(after)) if before.is_resource() => changed.push((before, after)),
+            // The resource is removed, or its old version is unknown.
+            _ => return BTreeSet::new(),
+        }
+    }
+    // Each stream gets here for each new service, and most of these come without a move.
+    if changed
+        .iter()
+        .all(|(before, after)| Moves::only_inserts(before, after))
+    {
+        return BTreeSet::new();
+    }
+
+    let mut has_move = false;
+    let mut used_by_added = BTreeSet::new();
+    let mut used_by_existing = Vec::new();
+    for (before, after) in changed {
+        let moves = Moves::between(before, after, cx.config.references());
+        if moves.has_removal {
+            return BTreeSet::new();
+        }
+        has_move |= moves.shifts.iter().any(|shift| shift.is_move);
+        used_by_added.extend(moves.used_by_added);
+        used_by_existing.extend(moves.used_by_existing);
+    }
+    if !has_move {
+        return BTreeSet::new();
+    }
+    for key in &added {
+        used_by_added.extend(referenced(cx, cx.target, key));
+    }
+    // An old listener can already name an added resource, such as a filter that has had its default configuration so far.
+    for key in &unit.resources {
+        used_by_existing.extend(referenced(cx, old, key).filter(|used| added.contains(used)));
+    }
+    // An existing chain also uses the clusters of its new filter, or of its renamed route configuration.
+    let mut followed = BTreeSet::new();
+    while let Some(key) = used_by_existing.pop() {
+        used_by_added.remove(&key);
+        if unit.has_member(&key) && followed.insert(key.clone()) {
+            used_by_existing.extend(referenced(cx, cx.target, &key));
+        }
+    }
+    used_by_added.retain(|(url, _)| url == cx.cluster_type.url());
+    used_by_added.into_iter().map(|(_, name)| name).collect()
+}
+
+/// The resources to which a resource of this snapshot refers.
+fn referenced(
+    cx: &Context<'_>,
+    snapshot: &Snapshot,
+    (url, name): &Key,
+) -> impl Iterator<Item = Key> {
+    let resource = snapshot.set(url).and_then(|set| set.get(name));
+    let references = resource.map(|resource| cx.facts(resource).references());
+    references
+        .into_iter()
+        .flatten()
+        .map(|reference| (reference.target().clone(), reference.name().clone()))
 }

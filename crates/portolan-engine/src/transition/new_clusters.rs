@@ -3,15 +3,15 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use portolan_core::{Name, NewReference, Reference, Resource};
-use portolan_references::Moves;
+use portolan_core::{Name, NewReference, Reference, Resource, Snapshot};
+use portolan_references::{Moves, is_idle};
 
 use super::acked_sets::AckedSets;
 use super::changes::{ChangedTypes, TypeChange};
 use super::clocks::PreviousStream;
 use super::context::Context;
 use super::empty_clusters::{lacks_endpoints, leaves_working_backend};
-use super::evidence::is_only_a_canary;
+use super::evidence::{new_services_beside_move, only_shifts_to_empty};
 use super::known_clusters::KnownClusters;
 use super::plan::Key;
 use super::units::Unit;
@@ -28,6 +28,8 @@ pub(super) struct NewClusters {
     moves: BTreeMap<Key, Moves>,
     /// See [`ack_blockers`](Self::ack_blockers).
     ack_blockers: BTreeSet<Name>,
+    /// The idle clusters that each resource newly names, if a unit depends on the ACK of clusters.
+    idle: BTreeMap<Key, BTreeSet<Name>>,
 }
 
 impl NewClusters {
@@ -36,8 +38,13 @@ impl NewClusters {
     }
 
     /// Some of the clusters that may be warming, if a unit depends on the ACK of clusters. Envoy delays this ACK until none is.
-    pub(super) fn ack_blockers(&self) -> &BTreeSet<Name> {
-        &self.ack_blockers
+    ///
+    /// A cluster that the unit newly names with the weight 0 or as a mirror is left out. It belongs to no other change, and ends no wait.
+    pub(super) fn ack_blockers(&self, unit: &Unit) -> impl Iterator<Item = &Name> + use<'_> {
+        let idle = Vec::from_iter(unit.keys().filter_map(|key| self.idle.get(key)));
+        self.ack_blockers
+            .iter()
+            .filter(move |name| !idle.iter().any(|names| names.contains(*name)))
     }
 
     pub(super) fn inactive_mut(&mut self) -> impl Iterator<Item = (&Name, &mut NewCluster)> {
@@ -67,25 +74,34 @@ impl NewClusters {
                 }
             }
         }
-        if unit.is_canary {
-            for cluster in of_unit.values_mut() {
-                cluster.is_in_canary = true;
-            }
+        for (name, cluster) in &mut of_unit {
+            cluster.is_in_shift_to_empty = unit.is_shift_to_empty;
+            cluster.is_new_service_beside_move = unit.new_services.contains(name);
         }
         of_unit
     }
 
+    /// Finds the new services of the units that may have to wait. `old` is the client's configuration.
+    pub(super) fn mark_new_services(&self, cx: &Context<'_>, old: &Snapshot, units: &mut [Unit]) {
+        for unit in units {
+            let has_new_cluster = unit.keys().any(|key| self.by_referrer.contains_key(key));
+            if has_new_cluster && unit.obstacle.is_none() {
+                unit.new_services = new_services_beside_move(cx, old, unit);
+            }
+        }
+    }
+
     /// Marks the units that move requests to an empty cluster, and change nothing else.
-    pub(super) fn mark_canaries(
+    pub(super) fn mark_shifts_to_empty(
         &self,
         cx: &Context<'_>,
         changes: &ChangedTypes<'_>,
         acked_sets: &AckedSets,
         units: &mut [Unit],
     ) {
-        let is_canary = |key @ (url, name): &Key| {
+        let is_shift_to_empty = |key @ (url, name): &Key| {
             if let Some(moves) = self.moves.get(key) {
-                return is_only_a_canary(cx, &changes.clusters, moves);
+                return only_shifts_to_empty(cx, &changes.clusters, moves);
             }
             let Some(change) = changes.referrers.iter().find(|change| change.url() == url) else {
                 return false;
@@ -97,7 +113,7 @@ impl NewClusters {
                 return false;
             };
             let moves = Moves::between(old, new, cx.config.references());
-            is_only_a_canary(cx, &changes.clusters, &moves)
+            only_shifts_to_empty(cx, &changes.clusters, &moves)
         };
         for unit in units {
             // Only a unit with an empty cluster pays for the comparison of its other members.
@@ -105,7 +121,7 @@ impl NewClusters {
                 .moves_to_empty
                 .iter()
                 .any(|(key, _)| unit.has_member(key));
-            unit.is_canary = has_empty_target && unit.keys().all(is_canary);
+            unit.is_shift_to_empty = has_empty_target && unit.keys().all(is_shift_to_empty);
         }
     }
 }
@@ -131,13 +147,33 @@ impl NewClusterSearch<'_> {
             });
         }
         if found.clusters.values().any(NewCluster::awaits_ack) {
-            // One more than all units need is enough to find a cluster of another change for each.
-            let max = found.clusters.len() + 1;
+            found.idle = self.idle_clusters();
+            let idle: usize = found.idle.values().map(BTreeSet::len).sum();
+            // One more than all units name is enough to find a cluster of another change for each.
+            let max = found.clusters.len() + idle + 1;
             found.ack_blockers =
                 self.warming
                     .possibly_warming(self.cx, self.known_clusters, self.is_resuming, max);
         }
         found
+    }
+
+    fn idle_clusters(&self) -> BTreeMap<Key, BTreeSet<Name>> {
+        let mut idle = BTreeMap::new();
+        for change in &self.changes.referrers {
+            for referrer in change.diff.upserts() {
+                let mut names = idle_names(self.cx, referrer);
+                if names.is_empty() {
+                    continue;
+                }
+                if let Some(old) = self.acked_sets.old_version(change, referrer.name()) {
+                    // An earlier change has brought these.
+                    names = &names - &idle_names(self.cx, old);
+                }
+                idle.insert(change.key(referrer.name()), names);
+            }
+        }
+        idle
     }
 
     fn visit(&self, change: &TypeChange<'_>, reference: &NewReference, found: &mut NewClusters) {
@@ -239,4 +275,13 @@ impl NewClusterSearch<'_> {
             .or_insert_with(|| Moves::between(old, new, cx.config.references()));
         leaves_working_backend(cx, &self.changes.clusters, moves, cluster.name())
     }
+}
+
+/// The clusters that a resource names only with the weight 0, or as mirrors.
+fn idle_names(cx: &Context<'_>, resource: &Resource) -> BTreeSet<Name> {
+    let references = cx.facts(resource).references().iter();
+    references
+        .filter(|reference| is_idle(reference))
+        .map(|reference| reference.name().clone())
+        .collect()
 }

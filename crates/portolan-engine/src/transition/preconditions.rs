@@ -15,8 +15,8 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use portolan_core::{Name, NewReference, Reference, Resource, Snapshot};
+use portolan_references::is_idle;
 
-use super::backends::is_idle;
 use super::changes::TypeChange;
 use super::context::Context;
 use super::empty_clusters::is_failing;

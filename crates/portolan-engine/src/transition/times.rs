@@ -83,8 +83,9 @@ impl SafeTimes {
     /// reached it.
     ///
     /// The limit applies while a cluster is new to the client and not active yet, or while the update only shifts requests from
-    /// clusters with endpoints to empty ones. Any other update waits at most 2 s, unless the client NACKed its cluster. So does an
-    /// update for the clusters of earlier publications, if a later one changes the delayed listener or its routes again.
+    /// clusters with endpoints to empty ones. The wait for a cluster that the client NACKed has no limit. Any other wait takes at
+    /// most 2 s. That is also the limit for a new service beside the move of an existing route, and for the clusters of an earlier
+    /// publication once a later one changes the delayed listener or its routes again.
     #[must_use]
     pub fn with_max_update_delay(mut self, time: Duration) -> Self {
         self.max_update_delay = time;

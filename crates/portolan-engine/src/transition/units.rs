@@ -10,6 +10,7 @@
 //!
 //! [`Pieces`] has the rules. This module adds what the stream knows about its client.
 
+use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -42,7 +43,9 @@ pub(super) struct Unit {
     /// The unit opens an address on which the client refuses connections meanwhile.
     pub(super) adds_listener: bool,
     /// The unit only shifts requests to clusters without endpoints.
-    pub(super) is_canary: bool,
+    pub(super) is_shift_to_empty: bool,
+    /// The clusters that only added routes use, if the unit also moves an existing one.
+    pub(super) new_services: BTreeSet<Name>,
 }
 
 impl Unit {
@@ -87,7 +90,8 @@ impl Unit {
             nacked,
             is_guessed,
             adds_listener: adds_listener(cx, changes, pieces),
-            is_canary: false,
+            is_shift_to_empty: false,
+            new_services: BTreeSet::new(),
             resources,
         })
     }

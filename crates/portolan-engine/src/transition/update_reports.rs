@@ -150,8 +150,13 @@ pub(super) fn stepped_aside(
     unit: &Unit,
     clusters: &BTreeMap<Name, NewCluster>,
     ends: &[WaitEnd],
+    spans_reconnect: bool,
 ) -> Option<Event> {
-    let risky = ends.iter().filter(|end| clusters[&end.cluster].is_risky());
+    let risky = ends.iter().filter(|end| {
+        let cluster = &clusters[&end.cluster];
+        // After a reconnect, all references of an unknown version count as new, even if nothing has changed.
+        cluster.is_risky() && !(spans_reconnect && cluster.was_active())
+    });
     let slowest = risky.max_by_key(|end| end.at)?;
     let resource = unit.first_subscribed(changes)?;
     let why = if let Some(obstacle) = &unit.obstacle {

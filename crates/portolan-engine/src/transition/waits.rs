@@ -242,12 +242,12 @@ impl Wait {
 
     /// Returns until when the unit waits for each of its new `clusters` that is not active. The `ack_blockers` are clusters that may
     /// keep the client from ACKing others.
-    pub(super) fn update(
+    pub(super) fn update<'a>(
         &mut self,
         cx: &Context<'_>,
         unit: &Unit,
         clusters: &BTreeMap<Name, NewCluster>,
-        ack_blockers: &BTreeSet<Name>,
+        ack_blockers: impl Iterator<Item = &'a Name>,
     ) -> Vec<WaitEnd> {
         self.update_clocks(cx, unit, clusters);
         if self.delays_finished_change(clusters) {
@@ -293,20 +293,19 @@ impl Wait {
     }
 
     /// Starts the short wait of each cluster without evidence, and stops that of the others.
-    fn update_evidence(
+    fn update_evidence<'a>(
         &mut self,
         cx: &Context<'_>,
         clusters: &BTreeMap<Name, NewCluster>,
-        ack_blockers: &BTreeSet<Name>,
+        mut ack_blockers: impl Iterator<Item = &'a Name>,
     ) {
-        let is_ack_blocked = ack_blockers
-            .iter()
-            .any(|name| self.is_of_other_change(name));
+        let is_ack_blocked = ack_blockers.any(|name| self.is_of_other_change(name));
         let start = self.unproven_since.unwrap_or(cx.now);
         let mut has_evidence = false;
         for (cluster, clock) in clusters.values().zip(self.clusters.values_mut()) {
-            clock.is_ack_hidden = is_ack_blocked && cluster.awaits_ack();
-            clock.evidence = Evidence::find(cx, cluster, clock.evidence, clock.is_ack_hidden);
+            let is_ack_hidden = is_ack_blocked && cluster.awaits_ack();
+            clock.yields_to_other_change = is_ack_hidden || cluster.is_new_service_beside_move;
+            clock.evidence = Evidence::find(cx, cluster, clock.evidence, is_ack_hidden);
             has_evidence |= clock.evidence.is_some();
             // An active cluster has no wait. Its next assignment must not find the short wait used up.
             if clock.evidence.is_some() || cluster.is_active() {
@@ -363,8 +362,8 @@ struct ClusterClock {
     evidence: Option<Evidence>,
     /// Since when there is no evidence. That also starts the short wait, but can end.
     unproven_since: Option<Duration>,
-    /// The cluster of another change keeps the client from ACKing this one.
-    is_ack_hidden: bool,
+    /// The cluster lacks evidence because of another change: a move of the unit, or a cluster that prevents the client's ACK.
+    yields_to_other_change: bool,
     /// The client NACKed the cluster at the last plan, so the time limit starts with the next version.
     is_stopped: bool,
 }
@@ -381,7 +380,7 @@ impl ClusterClock {
             short_since,
             evidence: None,
             unproven_since: None,
-            is_ack_hidden: false,
+            yields_to_other_change: false,
             is_stopped: false,
         }
     }
@@ -413,7 +412,7 @@ impl ClusterClock {
             if short_deadline < end.at {
                 end.at = short_deadline;
                 // A static cluster counts as ready, whichever time ends the wait for its NACK.
-                let is_for_other_change = self.short_since.is_some() || self.is_ack_hidden;
+                let is_for_other_change = self.short_since.is_some() || self.yields_to_other_change;
                 if limit != Limit::Nack && is_for_other_change {
                     end.limit = Limit::Short;
                 }

@@ -293,8 +293,10 @@ pub(super) struct NewCluster {
     pub(super) is_of_earlier_change: bool,
     /// The cluster has no endpoints, and the unit moves requests there from a working backend.
     pub(super) is_empty_target: bool,
-    /// The whole unit is only a canary.
-    pub(super) is_in_canary: bool,
+    /// The whole unit only shifts requests to empty clusters.
+    pub(super) is_in_shift_to_empty: bool,
+    /// Only added routes use the cluster, and the unit also moves an existing one.
+    pub(super) is_new_service_beside_move: bool,
 }
 
 impl NewCluster {
@@ -305,7 +307,8 @@ impl NewCluster {
             novelty,
             is_of_earlier_change: false,
             is_empty_target: false,
-            is_in_canary: false,
+            is_in_shift_to_empty: false,
+            is_new_service_beside_move: false,
         }
     }
 
@@ -333,6 +336,11 @@ impl NewCluster {
     /// Whether the cluster may be active already, and only the ACK of clusters would show it.
     pub(super) fn awaits_ack(&self) -> bool {
         self.is_in_flight() && !matches!(self.ready_when, ReadyWhen::Sent | ReadyWhen::ChildAcked)
+    }
+
+    /// Whether the client has had the cluster active, and only the ACK of its assignment on this stream is missing.
+    pub(super) fn was_active(&self) -> bool {
+        self.novelty == Novelty::Known && self.status != Status::Nacked && !self.is_empty_target
     }
 
     /// Whether requests can fail if a reference follows the cluster at once.

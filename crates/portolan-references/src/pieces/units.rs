@@ -7,10 +7,11 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{NewReference, TypeUrl};
+use portolan_core::{NewReference, Reference, TypeUrl};
 
 use super::paths::{is_backend, leads_on};
 use super::{NEW, OLD, Piece, Pieces};
+use crate::is_idle;
 
 impl Pieces<'_> {
     /// The connected sets of these changed resources, each sorted, with the unchanged resources above them. Two changes are in
@@ -76,7 +77,7 @@ impl Pieces<'_> {
         }
     }
 
-    /// The resources whose old versions depend on one of these, directly or not.
+    /// The resources whose old versions depend on one of these, directly or not. An [idle](is_idle) reference is no dependency.
     pub fn old_users(&self, used: impl IntoIterator<Item = Piece>) -> BTreeSet<Piece> {
         let mut users = BTreeSet::new();
         let mut unvisited = Vec::from_iter(used);
@@ -92,38 +93,64 @@ impl Pieces<'_> {
 
     /// The resources that refer to one in either version.
     fn parents(&self, piece: &Piece) -> Vec<Piece> {
-        let mut parents = self.former_referrers(piece);
+        let mut parents = Vec::new();
+        self.for_each_former_referrer(piece, |_, referrer| parents.push(referrer.clone()));
         self.for_each_referrer(piece, |_, referrer, _| parents.push(Piece::of(referrer)));
         parents
     }
 
     /// The resources whose old versions depended on one.
     fn old_parents(&self, piece: &Piece) -> Vec<Piece> {
-        let mut parents = self.former_referrers(piece);
-        self.for_each_referrer(piece, |target, referrer, reference| {
-            let is_dependency = piece.type_url != CLUSTER || reference.is_needed();
-            if !is_dependency {
-                return;
+        let is_cluster = piece.type_url == CLUSTER;
+        let mut parents = Vec::new();
+        self.for_each_former_referrer(piece, |target, referrer| {
+            if !is_cluster || self.had_reference(referrer, target, |old| !is_idle(old)) {
+                parents.push(referrer.clone());
             }
+        });
+        self.for_each_referrer(piece, |target, referrer, reference| {
             let edge = (target.clone(), Piece::of(referrer));
-            if !self.added_references().contains(&edge) {
+            let was_dependency = if is_cluster && !reference.gets_requests() {
+                // The added references never include such a one, so only the old version can show what it was before.
+                self.had_reference(&edge.1, target, Reference::gets_requests)
+            } else {
+                !self.added_references().contains(&edge)
+            };
+            if was_dependency {
                 parents.push(edge.1);
             }
         });
         parents
     }
 
-    /// The resources that no longer refer to one. The index of the new snapshot lacks them.
-    fn former_referrers(&self, piece: &Piece) -> Vec<Piece> {
+    /// Whether the old version of a resource has a reference to `target` for which `counts` is true.
+    fn had_reference(
+        &self,
+        referrer: &Piece,
+        target: &Piece,
+        counts: fn(&Reference) -> bool,
+    ) -> bool {
+        let Some(old) = self.resource(OLD, referrer) else {
+            return false;
+        };
+        self.references(old).iter().any(|reference| {
+            *reference.name() == target.name
+                && *reference.target() == target.type_url
+                && counts(reference)
+        })
+    }
+
+    /// Visits the resources that no longer refer to one, with the name that they used for it. The index of the new snapshot lacks them.
+    fn for_each_former_referrer(&self, piece: &Piece, mut visit: impl FnMut(&Piece, &Piece)) {
         let dropped = self.dropped_references();
-        let mut referrers = Vec::new();
         if dropped.is_empty() {
-            return referrers;
+            return;
         }
         for target in self.identifiers(piece) {
-            referrers.extend(dropped.get(&target).into_iter().flatten().cloned());
+            for referrer in dropped.get(&target).into_iter().flatten() {
+                visit(&target, referrer);
+            }
         }
-        referrers
     }
 
     fn dropped_references(&self) -> &BTreeMap<Piece, Vec<Piece>> {

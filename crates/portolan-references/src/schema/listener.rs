@@ -184,7 +184,7 @@ static TRACING_PROVIDER: Message = Message {
     discovers: None,
 };
 
-static TCP_PROXY: Message = Message {
+pub(super) static TCP_PROXY: Message = Message {
     name: "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
     fields: &[
         needs_cluster("cluster", 2),
@@ -206,7 +206,7 @@ static TCP_CLUSTER_WEIGHT: Message = Message {
     discovers: None,
 };
 
-static UDP_PROXY: Message = Message {
+pub(super) static UDP_PROXY: Message = Message {
     name: "envoy.extensions.filters.udp.udp_proxy.v3.UdpProxyConfig",
     fields: &[
         needs_cluster("cluster", 2),

@@ -13,6 +13,7 @@ mod matching;
 mod proxies;
 mod route;
 mod services;
+pub(super) mod shifts;
 #[cfg(test)]
 mod tests;
 mod tls;

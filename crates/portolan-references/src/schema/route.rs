@@ -62,7 +62,7 @@ pub(super) const IN_ANY: &[&Message] = &[
     &CLUSTER_ACTION,
 ];
 
-static ROUTE: Message = Message {
+pub(super) static ROUTE: Message = Message {
     name: "envoy.config.route.v3.Route",
     fields: &[
         one("route", 2, &ROUTE_ACTION),

@@ -209,6 +209,16 @@ fn the_fields_that_pieces_read_match_the_schema() {
     }
 }
 
+#[test]
+fn the_fields_of_shifts_match_the_schema() {
+    let weights = (&CLUSTER_WEIGHT, &shifts::WEIGHT_DETAILS[..]);
+    for (message, fields) in shifts::BESIDE_DETAILS.into_iter().chain([weights]) {
+        for At(name, number) in fields {
+            field_at(&described(message.name), name, *number);
+        }
+    }
+}
+
 /// If the table contains a message, it must contain all of its fields that can contain references, except for these.
 #[test]
 fn no_field_with_a_known_message_is_missing() {

@@ -7,14 +7,23 @@ use portolan_core::Resource;
 use super::*;
 use crate::Moves;
 
+fn resource(type_url: &TypeUrl, text: &str) -> Resource {
+    Resource::builder(type_url, "r", body(type_url, text))
+        .build()
+        .unwrap()
+}
+
+fn between(type_url: &TypeUrl, before: &str, after: &str) -> Moves {
+    Moves::between(
+        &resource(type_url, before),
+        &resource(type_url, after),
+        &EnvoyReferences,
+    )
+}
+
 /// The shifts as `losing > gaining`, and then `other` if anything else differs.
 fn moves(type_url: &TypeUrl, before: &str, after: &str) -> Vec<String> {
-    let [before, after] = [before, after].map(|text| {
-        Resource::builder(type_url, "r", body(type_url, text))
-            .build()
-            .unwrap()
-    });
-    let moves = Moves::between(&before, &after, &EnvoyReferences);
+    let moves = between(type_url, before, after);
     let text = |names: &[portolan_core::Name]| {
         Vec::from_iter(names.iter().map(ToString::to_string)).join(" ")
     };
@@ -87,14 +96,14 @@ fn a_new_route_or_virtual_host_is_no_move() {
 }
 
 #[test]
-fn a_timeout_a_block_or_the_order_of_routes_is_another_change() {
+fn the_timeout_of_another_route_a_block_or_the_order_of_routes_is_another_change() {
     let admin = route("/admin", OLD);
     let before = host("h", &[&admin, &route("/", OLD)]);
     let canary = route("/", &split(95, 5));
-    let timeout = route("/", &(split(95, 5) + " timeout { seconds: 1 }"));
+    let timeout = route("/admin", &format!("{OLD} timeout {{ seconds: 1 }}"));
     let block = r#"routes { match { prefix: "/admin" } direct_response { status: 403 } }"#;
     let changes: [&[&str]; 4] = [
-        &[&admin, &timeout],
+        &[&timeout, &canary],
         &[block, &canary],
         &[&canary, &admin],
         &[&canary],
@@ -106,6 +115,127 @@ fn a_timeout_a_block_or_the_order_of_routes_is_another_change() {
             ["old > new", "other"],
             "{after}"
         );
+    }
+}
+
+/// Compares a route to `old` with one that has these further fields in its action, and beside it.
+fn with_fields(target: &str, (in_action, beside): (&str, &str)) -> Vec<String> {
+    let after = format!(
+        r#"routes {{ match {{ prefix: "/" }} route {{ {target} {in_action} }} {beside} }}"#
+    );
+    moves(&VIRTUAL_HOST, &route("/", OLD), &after)
+}
+
+#[test]
+fn a_detail_is_another_change_only_without_a_shift_of_its_route() {
+    for detail in [
+        ("timeout { seconds: 1 }", ""),
+        (r#"host_rewrite_literal: "new""#, ""),
+        (r#"request_mirror_policies { cluster: "shadow" }"#, ""),
+        ("", r#"decorator { operation: "new" }"#),
+        ("", r#"name: "new" stat_prefix: "new""#),
+    ] {
+        assert_eq!(with_fields(NEW, detail), ["old > new"], "{detail:?}");
+        assert_eq!(with_fields(OLD, detail), ["other"], "{detail:?}");
+    }
+    let proxy = |action| tcp_chain("", &format!(r#"{action} stat_prefix: "new""#));
+    let before = tcp_chain("", OLD);
+    assert_eq!(moves(&LISTENER, &before, &proxy(NEW)), ["old > new"]);
+    assert_eq!(moves(&LISTENER, &before, &proxy(OLD)), ["other"]);
+}
+
+#[test]
+fn the_filter_settings_of_a_shifting_route_are_another_change() {
+    for setting in [
+        ("rate_limits {}", ""),
+        ("", r#"typed_per_filter_config { key: "rbac" value {} }"#),
+        ("", r#"metadata { filter_metadata { key: "lua" } }"#),
+    ] {
+        assert_eq!(
+            with_fields(NEW, setting),
+            ["old > new", "other"],
+            "{setting:?}"
+        );
+    }
+}
+
+#[test]
+fn the_host_rewrite_of_a_weighted_cluster_is_a_detail() {
+    let rewritten =
+        |old, new| split(old, new).replace("weight {", r#"host_rewrite_literal: "x" weight {"#);
+    assert_eq!(with_fields(&rewritten(95, 5), ("", "")), ["old > new"]);
+    assert_eq!(with_fields(&rewritten(100, 0), ("", "")), ["old > old"]);
+}
+
+/// The names that added parts use, those that existing parts use, and whether a part is removed.
+fn uses(type_url: &TypeUrl, before: &str, after: &str) -> String {
+    let moves = between(type_url, before, after);
+    let [added, existing] = [&moves.used_by_added, &moves.used_by_existing]
+        .map(|used| Vec::from_iter(used.iter().map(|(_, name)| name.as_str())).join(" "));
+    let removal = if moves.has_removal { " removal" } else { "" };
+    format!("added({added}) existing({existing}){removal}")
+}
+
+#[test]
+fn the_clusters_of_added_routes_and_hosts_are_separate_from_those_of_existing_ones() {
+    let domain = r#"domains: "a""#;
+    let before = host("h", &[domain, &route("/", OLD)]);
+    let shop = route("/shop", r#"cluster: "shop""#);
+    let moved = route("/", NEW);
+    for (after, expected) in [
+        (
+            host("h", &[domain, &shop, &moved]),
+            "added(shop) existing(new)",
+        ),
+        (host("shop", &[&shop]) + &before, "added(shop) existing()"),
+        (
+            host("h", &[domain, &shop]),
+            "added(shop) existing() removal",
+        ),
+        (
+            host("h", &[&moved]) + &host("shop", &[domain, &shop]),
+            "added(shop) existing(new) removal",
+        ),
+    ] {
+        assert_eq!(uses(&ROUTE, &before, &after), expected, "{after}");
+    }
+}
+
+#[test]
+fn a_new_filter_and_a_renamed_route_configuration_belong_to_their_existing_chain() {
+    let chain = |name: &str, routes: &str, filter: &str| {
+        format!(
+            r#"filter_chains {{ name: "{name}" filters {{ typed_config {{ [@network.http_connection_manager.v3.HttpConnectionManager] {{
+                rds {{ route_config_name: "{routes}" config_source {{ ads {{}} }} }} {filter} }} }} }} }}"#
+        )
+    };
+    let filter = r#"http_filters { name: "authz" config_discovery { config_source { ads {} } } }"#;
+    let before = chain("a", "main", "");
+    for (after, expected) in [
+        (chain("a", "renamed", ""), "added() existing(renamed)"),
+        (chain("a", "main", filter), "added() existing(authz)"),
+        (chain("b", "shop", "") + &before, "added(shop) existing()"),
+        (chain("b", "shop", ""), "added(shop) existing() removal"),
+    ] {
+        assert_eq!(uses(&LISTENER, &before, &after), expected, "{after}");
+    }
+}
+
+#[test]
+fn a_new_host_is_an_insertion_unless_another_host_changes_too() {
+    let hosts = Vec::from_iter((0..20).map(|at| host(&format!("h{at}"), &[&route("/", OLD)])));
+    let before = resource(&ROUTE, &hosts.concat());
+    for position in [0, 15, 20] {
+        let mut after = hosts.clone();
+        after.insert(position, host("shop", &[&route("/", NEW)]));
+        let inserted = resource(&ROUTE, &after.concat());
+        assert!(Moves::only_inserts(&before, &inserted));
+        assert!(!Moves::only_inserts(&inserted, &before));
+        after[10] = after[10].replace("old", "new");
+        assert!(!Moves::only_inserts(
+            &before,
+            &resource(&ROUTE, &after.concat())
+        ));
     }
 }
 

@@ -277,12 +277,16 @@ impl Planner {
         replaced.mark(cx, &pieces, &old, affected, &mut candidates.units);
 
         let new_clusters = &mut candidates.new_clusters;
-        new_clusters.mark_canaries(
+        new_clusters.mark_shifts_to_empty(
             cx,
             changes,
             self.updates.acked_sets(),
             &mut candidates.units,
         );
+        // Until a reconnecting client has requested a type, its resources of that type look like added ones.
+        if knowledge == Knowledge::Complete {
+            new_clusters.mark_new_services(cx, &old, &mut candidates.units);
+        }
         for (name, cluster) in new_clusters.inactive_mut() {
             cluster.is_of_earlier_change = has_all_types && had_other_user(&pieces, clusters, name);
         }

@@ -178,3 +178,29 @@ fn listeners_with_unrelated_addresses_are_one_unit_only_if_an_address_is_unknown
     let without_address = (LISTENER, "2".into(), r#"name: "2""#.into());
     assert_eq!(count_units(without_address), 1);
 }
+
+#[test]
+fn only_the_old_weight_decides_whether_a_route_was_a_user_of_a_cluster() {
+    let with_weight = |weight: Option<u32>| {
+        let entry = weight
+            .map(|weight| format!(r#"clusters {{ name: "next" weight {{ value: {weight} }} }}"#));
+        let text = format!(
+            r#"virtual_hosts {{ routes {{ route {{ weighted_clusters {{ clusters {{ name: "stable" weight {{ value: 9 }} }} {} }} }} }} }}"#,
+            entry.unwrap_or_default()
+        );
+        snapshot(&[(ROUTE, "r".to_owned(), text)])
+    };
+    let weights = [None, Some(0), Some(5)];
+    for old_weight in weights {
+        for new_weight in weights {
+            let [old, new] = [old_weight, new_weight].map(with_weight);
+            let users = Pieces::new(&old, &new, &EnvoyReferences)
+                .old_users([Piece::whole(&CLUSTER, "next")]);
+            assert_eq!(
+                !users.is_empty(),
+                old_weight == Some(5),
+                "{old_weight:?} to {new_weight:?}"
+            );
+        }
+    }
+}
