@@ -133,6 +133,13 @@ fn log(event: &Event, suppressed: u64) {
 /// Logs transitions that can lose requests.
 fn log_transition(event: &Event, suppressed: u64) {
     match event {
+        // The server cannot compare the client's clusters with the published ones, which are usually the same.
+        Event::SteppedAside { awaits: None, .. } => {
+            tracing::info!(
+                suppressed,
+                "client reconnected with unknown clusters, so no update waits"
+            );
+        }
         Event::SteppedAside {
             type_url,
             name,

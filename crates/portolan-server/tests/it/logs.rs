@@ -219,7 +219,18 @@ async fn open_stream_with_transitions() {
     }
 }
 
+async fn reconnect_with_unknown_clusters() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source)).build();
+    let mut request = clusters("n");
+    request.version_info = "a label of the previous process".into();
+    let mut client = Client::open(&xds, SOTW).await;
+    client.send(&request);
+    client.response().await;
+}
+
 async fn live() {
+    reconnect_with_unknown_clusters().await;
     open_stream_with_transitions().await;
     crate::unknown_past::cause_resend().await;
     let source = TestSource::with_clusters(&[("a", b"1")]);
