@@ -7,7 +7,7 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Resource, TypeUrl};
 use portolan_engine::{Scope, Variant};
 use portolan_testkit::fixture::{self, Fixture};
-use portolan_testkit::{Client, Pair, PlainClient, Setup, TestSource};
+use portolan_testkit::{Client, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 
 use crate::transitions::harness::*;
 
@@ -344,5 +344,31 @@ fn named_clusters_of_a_reconnected_client_wait_until_it_has_requested_all_refere
         assert!(has_old(&client));
         client.subscribe(&ROUTE, &["r"]);
         assert_eq!(has_old(&client), waits);
+    }
+}
+
+#[test]
+fn a_restart_without_a_change_reports_no_early_update() {
+    let without_assignment = [
+        fixture::cluster("a"),
+        fixture::listener("l", "r"),
+        fixture::route("r", ["a"]),
+    ];
+    // Envoy is not sent the unused routes, so its SotW version stays that of an older set.
+    let last = [&without_assignment[..], &[fixture::route("unused", ["a"])]].concat();
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, routed_to("a"));
+        publish(&source, last.clone());
+        pair.advance(secs(100));
+        let restarted = TestSource::new();
+        publish(&restarted, last.clone());
+        pair.connect_to(&restarted);
+        pair.advance(secs(30));
+        assert_eq!(
+            steps_aside(&pair.take_events()),
+            [],
+            "{}",
+            pair.transcript()
+        );
     }
 }

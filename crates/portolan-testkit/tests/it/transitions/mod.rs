@@ -10,6 +10,7 @@ mod events;
 mod grpc_model;
 mod harness;
 mod hidden_nacks;
+mod idle_clusters;
 mod judge;
 mod known_versions;
 mod model;

@@ -19,7 +19,12 @@ const NO_PODS: Quality = Quality::Empty;
 
 /// Judges the steps with each mux. Asserts after how many whole seconds Envoy has the routes `r0` of the step at `position`.
 #[track_caller]
-fn expect_wait(seconds: u64, position: usize, first: &[Edit], steps: &[(How, &[Edit], u64)]) {
+pub(super) fn expect_wait(
+    seconds: u64,
+    position: usize,
+    first: &[Edit],
+    steps: &[(How, &[Edit], u64)],
+) {
     let step =
         |(how, edits, seconds): &(How, &[Edit], u64)| Step(*how, edits.to_vec(), seconds * 1_000);
     for kind in EnvoyMux::ALL {
@@ -34,11 +39,12 @@ fn expect_wait(seconds: u64, position: usize, first: &[Edit], steps: &[(How, &[E
 
         let run = Run::play(&history, Transitions::Safe(times()));
         let published = &run.published[position + 1];
-        let key = (ROUTE, "r0".into());
+        let mut keys = published.bodies.0.keys();
+        let key = keys.find(|(url, name)| *url == ROUTE && name.starts_with("r0"));
+        let key = key.expect("a listener uses the routes");
         let mut moments = run.pair.client.moments.iter();
         let arrival = moments.find(|moment| {
-            moment.since >= published.at
-                && moment.bodies.0.get(&key) == published.bodies.0.get(&key)
+            moment.since >= published.at && moment.bodies.0.get(key) == published.bodies.0.get(key)
         });
         let waited = arrival.map(|moment| (moment.since - published.at).as_secs());
         assert_eq!(waited, Some(seconds), "{kind:?}\n{}", run.pair.transcript());

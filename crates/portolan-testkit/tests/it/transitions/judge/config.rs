@@ -6,7 +6,7 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
 };
 
-use super::probe::{Bodies, PATHS, PORTS};
+use super::probe::{Bodies, NO_ROUTE, PATHS, PORTS};
 
 pub(super) const LISTENERS: usize = 3;
 /// The route configurations that any listener on ADS can use.
@@ -55,6 +55,14 @@ pub(super) enum Edit {
     Route(usize, usize, Option<Pick>),
     /// A path of a route configuration sends this percentage of its requests to a canary, unless it is denied.
     Canary(usize, usize, Pick, u8),
+    /// A path loses its route, until an [`Edit::Route`] adds one. In `r0`, it loses its virtual host.
+    RemoveRoute(usize, usize),
+    /// The route of a path gets fields that follow its clusters, or loses them.
+    Details(usize, usize),
+    /// The route of a path gets another match for the same requests.
+    Rematch(usize, usize),
+    /// A route configuration gets another name.
+    Rename(usize),
     /// A path of a route configuration leads to the internal listener.
     Hop(usize, usize),
     /// The internal listener gets an authorization filter with this cluster, or loses it.
@@ -78,6 +86,8 @@ pub(super) enum Edit {
     Scale(usize),
     /// A cluster is scaled to zero, or gets its endpoints again.
     Empty(usize),
+    /// All empty clusters get endpoints.
+    Fill,
     /// The endpoints of a cluster are marked as draining, or are healthy again.
     Drain(usize),
     /// A cluster is removed although it is still used, or is published again.
@@ -119,6 +129,12 @@ pub(super) struct Config {
     routes: [[Option<usize>; PATHS]; OWN + 1],
     /// The canary of a route configuration and path, and its percentage.
     canaries: BTreeMap<(usize, usize), (usize, u8)>,
+    /// The route configurations and paths without a route.
+    removed_routes: BTreeSet<(usize, usize)>,
+    detailed_routes: BTreeSet<(usize, usize)>,
+    rematched_routes: BTreeSet<(usize, usize)>,
+    /// How often each route configuration was renamed.
+    renames: [usize; OWN + 1],
     /// Whether Envoy can request clusters by name.
     pub(super) has_on_demand: bool,
     inner_filter: Option<usize>,
@@ -137,6 +153,10 @@ impl Config {
             listeners: BTreeMap::new(),
             routes: [[Some(0), None]; OWN + 1],
             canaries: BTreeMap::new(),
+            removed_routes: BTreeSet::new(),
+            detailed_routes: BTreeSet::new(),
+            rematched_routes: BTreeSet::new(),
+            renames: [0; OWN + 1],
             has_on_demand: false,
             inner_filter: None,
             bad_routes: BTreeSet::new(),
@@ -207,12 +227,17 @@ impl Config {
         match edit {
             Edit::Route(at, path, to) => {
                 self.canaries.remove(&(at, path));
+                self.removed_routes.remove(&(at, path));
                 self.routes[at][path] = to.map(|to| self.pick(to));
             }
             Edit::Canary(at, path, to, percent) => {
                 let canary = self.pick(to);
                 self.canaries.insert((at, path), (canary, percent));
             }
+            Edit::RemoveRoute(at, path) => drop(self.removed_routes.insert((at, path))),
+            Edit::Details(at, path) => toggle(&mut self.detailed_routes, (at, path)),
+            Edit::Rematch(at, path) => toggle(&mut self.rematched_routes, (at, path)),
+            Edit::Rename(at) => self.renames[at] += 1,
             Edit::Hop(at, path) => self.routes[at][path] = Some(HOP),
             Edit::InnerFilter(to) => self.inner_filter = to.map(|to| self.pick(to)),
             Edit::Filter(at, to) => {
@@ -241,6 +266,11 @@ impl Config {
             }
             Edit::Scale(age) => self.cluster(Pick::Old(age)).revision += 1,
             Edit::Empty(age) => self.cluster(Pick::Old(age)).is_empty ^= true,
+            Edit::Fill => {
+                for cluster in &mut self.clusters {
+                    cluster.is_empty = false;
+                }
+            }
             Edit::Drain(age) => self.cluster(Pick::Old(age)).is_draining ^= true,
             Edit::Drop(age) => self.cluster(Pick::Old(age)).is_dropped ^= true,
             Edit::BreakCluster(age) => self.cluster(Pick::Old(age)).is_bad = true,
@@ -285,13 +315,10 @@ impl Config {
             Front::Tcp(to) => self.add_cluster(all, to),
             Front::Routes(at) => {
                 let paths = Vec::from_iter((0..PATHS).map(|path| self.add_route(all, at, path)));
-                let body = format!("routes{}", paths.concat());
-                all.put(
-                    ROUTE,
-                    &format!("r{at}"),
-                    marked(body, self.bad_routes.contains(&at)),
-                );
-                format!(" {}=r{at}", if at == OWN { "own" } else { "rds" })
+                let body = format!("routes{}{}", paths.concat(), self.route_options(at));
+                let name = format!("r{at}{}", "x".repeat(self.renames[at]));
+                all.put(ROUTE, &name, marked(body, self.bad_routes.contains(&at)));
+                format!(" {}={name}", if at == OWN { "own" } else { "rds" })
             }
             Front::Scopes => {
                 let routes = self.add_front(all, Front::Routes(self.scope), None);
@@ -307,7 +334,27 @@ impl Config {
         filter.unwrap_or_default() + &front
     }
 
+    /// The words that follow the routes of a route configuration.
+    fn route_options(&self, at: usize) -> String {
+        let mut words = Vec::new();
+        for path in 0..PATHS {
+            if self.removed_routes.contains(&(at, path)) {
+                continue;
+            }
+            if self.detailed_routes.contains(&(at, path)) && self.routes[at][path].is_some() {
+                words.push(format!(" details={path}"));
+            }
+            if self.rematched_routes.contains(&(at, path)) {
+                words.push(format!(" rematched={path}"));
+            }
+        }
+        words.concat()
+    }
+
     fn add_route(&self, all: &mut Bodies, at: usize, path: usize) -> String {
+        if self.removed_routes.contains(&(at, path)) {
+            return format!(" {NO_ROUTE}");
+        }
         let Some(stable) = self.routes[at][path] else {
             return " deny=1".to_owned();
         };
@@ -363,6 +410,12 @@ impl Cluster {
         } else {
             format!("host={backend} host={backend}.{revision}")
         }
+    }
+}
+
+fn toggle(routes: &mut BTreeSet<(usize, usize)>, route: (usize, usize)) {
+    if !routes.remove(&route) {
+        routes.insert(route);
     }
 }
 

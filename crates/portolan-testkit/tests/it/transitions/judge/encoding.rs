@@ -7,7 +7,7 @@ use portolan_core::{Facts, Reference, References, Strength, TypeUrl};
 use portolan_engine::SessionConfig;
 use portolan_testkit::fixture::FixtureReferences;
 
-use super::probe::{Key, PATHS, is_bad, split, values};
+use super::probe::{Key, PATHS, Route, is_bad, shares, split, values};
 
 /// A field with a string or message of less than 16 KiB.
 pub(super) fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
@@ -31,34 +31,50 @@ pub(super) fn encode((url, name): &Key, words: &str) -> Bytes {
     if *url != ROUTE {
         return words.to_owned().into();
     }
-    let route = |(path, word): (usize, &str)| {
-        let action = if let Some(cluster) = word.strip_prefix("to=") {
-            field(2, field(1, cluster))
-        } else if let Some((stable, canary, percent)) = split(word) {
-            let entries = [weighted(stable, 100 - percent), weighted(canary, percent)];
-            field(2, field(3, entries.concat()))
-        } else {
-            // direct_response { status: 403 }
-            field(7, [8, 147, 3])
-        };
-        field(3, [field(1, field(1, format!("/{path}"))), action].concat())
-    };
-    let routes = Vec::from_iter(words.split(' ').skip(1).take(PATHS).enumerate().map(route));
+    let routes = Vec::from_iter((0..PATHS).map(|path| encode_route(words, path)));
+    let routes_per_host = if name.starts_with("r0") { 1 } else { PATHS };
     let mut body = field(1, name.as_str());
-    for (at, routes) in routes
-        .chunks(if name.as_str() == "r0" { 1 } else { PATHS })
-        .enumerate()
-    {
+    for (at, routes) in routes.chunks(routes_per_host).enumerate() {
         let host = format!("h{at}");
-        body.extend(field(
-            2,
-            [field(1, &host), field(2, &host), routes.concat()].concat(),
-        ));
+        let routes = routes.concat();
+        if !routes.is_empty() {
+            body.extend(field(
+                2,
+                [field(1, &host), field(2, &host), routes].concat(),
+            ));
+        }
     }
     if is_bad(words) {
         body.extend(field(3, "bad"));
     }
     body.into()
+}
+
+/// An entry of `routes`, or no bytes if the path has no route.
+fn encode_route(words: &str, path: usize) -> Vec<u8> {
+    let Some(route) = Route::of(words, path) else {
+        return Vec::new();
+    };
+    // path_separated_prefix, or prefix
+    let specifier = if route.is_rematched { 14 } else { 1 };
+    let matcher = field(1, field(specifier, format!("/{path}")));
+    let mut action = if let Some(cluster) = route.action.strip_prefix("to=") {
+        field(1, cluster)
+    } else if let Some((stable, canary, percent)) = split(route.action) {
+        let entries = [weighted(stable, 100 - percent), weighted(canary, percent)];
+        field(3, entries.concat())
+    } else {
+        // direct_response { status: 403 }
+        return field(3, [matcher, field(7, [8, 147, 3])].concat());
+    };
+    let mut decorator = Vec::new();
+    if route.has_details {
+        let clusters = Vec::from_iter(shares(route.action).into_keys()).join("+");
+        // host_rewrite_literal
+        action.extend(field(6, &clusters));
+        decorator = field(5, field(1, &clusters));
+    }
+    field(3, [matcher, field(2, action), decorator].concat())
 }
 
 /// Also reads `internal`, the listener behind a cluster, and `own`, a route configuration on a stream of its own.

@@ -7,16 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::Name;
-use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
-};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 
+use super::change::Change;
 use super::history::Published;
-use super::probe::{Bodies, Key, is_bad, is_on_demand, needed_clusters, shares, values};
+use super::probe::{Bodies, Key, is_bad, is_on_demand, needed_clusters, values};
 use super::wire::Observed;
 use crate::transitions::harness::secs;
 
-const SHORT_WAIT: Duration = secs(2);
+pub(super) const SHORT_WAIT: Duration = secs(2);
 
 /// A change that is published this soon after a reconnect may have been pending at the reconnect.
 const RECONNECT: Duration = secs(1);
@@ -92,12 +91,13 @@ impl Waits {
             let key = (CLUSTER, name);
             if scene.is_nacked(&key)
                 || scene.awaits_removal(&key)
-                || self.is_on_its_way(scene, &key)
+                || (self.is_on_its_way(scene, &key)
+                    && !scene.is_new_service_beside_move(unit, &key.1))
             {
                 return true;
             }
         }
-        scene.is_only_a_canary(unit)
+        scene.only_shifts_to_empty(unit)
     }
 
     fn is_on_its_way(&self, scene: &Scene<'_>, key @ (_, name): &Key) -> bool {
@@ -172,18 +172,7 @@ impl Scene<'_> {
             // A server that does not know the references of Envoy's versions joins all changes.
             return lacking.clone();
         }
-        let mut links = Vec::new();
-        for (from, body) in self.safe.received.0.iter().chain(&self.bodies().0) {
-            links.extend(linked(body).into_iter().map(|to| (from.clone(), to)));
-        }
-        let mut unit = BTreeSet::from([key.clone()]);
-        while let Some((from, to)) = links
-            .iter()
-            .find(|(from, to)| unit.contains(from) != unit.contains(to))
-        {
-            unit.extend([from.clone(), to.clone()]);
-        }
-        unit.intersection(lacking).cloned().collect()
+        self.change(lacking.clone()).unit_of(key).keys
     }
 
     /// The clusters that get requests from the published versions of these resources.
@@ -205,62 +194,26 @@ impl Scene<'_> {
             && self.safe.received.0.contains_key(cluster)
     }
 
-    fn is_only_a_canary(&self, unit: &BTreeSet<Key>) -> bool {
-        for key in unit.iter().filter(|key| self.safe.subscribes(key)) {
-            let versions = (self.safe.received.0.get(key), self.bodies().0.get(key));
-            let (Some(old), Some(new)) = versions else {
-                return false;
-            };
-            if key.0 != ROUTE || is_bad(old) != is_bad(new) {
-                return false;
-            }
-            for (old_route, new_route) in old.split(' ').zip(new.split(' ')) {
-                if old_route != new_route && !self.shifts_to_empty(old_route, new_route) {
-                    return false;
-                }
-            }
+    /// The change of these resources from the versions that Envoy received.
+    fn change(&self, keys: BTreeSet<Key>) -> Change<'_> {
+        Change {
+            old: &self.safe.received,
+            new: self.bodies(),
+            keys,
         }
-        true
     }
 
-    /// Whether each cluster whose share of a route rises is empty, and a cluster with endpoints gives up that share.
-    fn shifts_to_empty(&self, old_route: &str, new_route: &str) -> bool {
-        let (old, new) = (shares(old_route), shares(new_route));
-        if old.is_empty() || new.is_empty() {
-            // A block is added or removed.
-            return false;
-        }
-        let rising = Vec::from_iter(new.keys().filter(|name| new.get(*name) > old.get(*name)));
-        let mut falling = old.keys().filter(|name| old.get(*name) > new.get(*name));
-        rising.is_empty()
-            || (rising.iter().all(|name| self.is_empty(name))
-                && falling.any(|name| !self.is_empty(name)))
+    fn only_shifts_to_empty(&self, unit: &BTreeSet<Key>) -> bool {
+        let subscribed = unit.iter().filter(|key| self.safe.subscribes(key));
+        self.change(subscribed.cloned().collect())
+            .only_shifts_to_empty()
     }
 
-    fn is_empty(&self, cluster: &str) -> bool {
-        let key = (ENDPOINT, Name::from(cluster));
-        let assignment = self.bodies().0.get(&key);
-        assignment.is_some_and(|body| body == "empty")
+    /// After a reconnect, the server may not know the old routes, and so cannot recognise an added one.
+    fn is_new_service_beside_move(&self, unit: &BTreeSet<Key>, cluster: &str) -> bool {
+        self.safe.streams == 1
+            && self
+                .change(unit.clone())
+                .is_new_service_beside_move(cluster)
     }
-}
-
-/// The resources that join the unit of this one. A port stands for the listeners that have it.
-fn linked(body: &str) -> Vec<Key> {
-    let mut keys = Vec::new();
-    for (word, url) in [
-        ("rds", ROUTE),
-        ("own", ROUTE),
-        ("ecds", EXTENSION_CONFIG),
-        ("fcds", FILTER_CHAIN),
-        ("port", LISTENER),
-    ] {
-        keys.extend(values(body, word).map(|name| (url.clone(), name.into())));
-    }
-    if values(body, "scopes").next().is_some() {
-        keys.push((SCOPED_ROUTE, "s".into()));
-    }
-    if needed_clusters(body).contains(&"hop") {
-        keys.push((LISTENER, "inner".into()));
-    }
-    keys
 }

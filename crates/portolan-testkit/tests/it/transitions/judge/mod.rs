@@ -1,4 +1,4 @@
-//! Safe transitions never do worse than ordered ones.
+//! Safe transitions never do worse than ordered ones, and protect each move that they can.
 //!
 //! Each history runs with both. The simulated Envoy answers probe requests with a backend and the filters that they passed.
 //! The configurations have several owners on a listener, canaries, empty and draining backends, clusters on demand, an internal listener,
@@ -14,16 +14,20 @@
 //! | `not overridden` | a delay after an urgent publication, or after an operator ended the delays |
 //! | `unconverged` | Envoy does not end with the last publication, which is valid |
 //! | `unproven` | a unit waits longer than the short wait, and the messages show neither evidence nor a NACK |
+//! | `lost` | a move to a new cluster loses a request, and the publications show no reason to step aside |
 
 mod busy;
 mod canaries;
+mod change;
 mod config;
 mod encoding;
+mod everyday;
 mod evidence;
 mod history;
 mod known;
 mod limits;
 mod probe;
+mod protection;
 mod reconnects;
 mod restarts;
 mod sockets;
@@ -62,6 +66,17 @@ fn picks() -> impl Strategy<Value = Pick> {
     ]
 }
 
+/// Edits of routes that bring no cluster.
+fn route_edits() -> impl Strategy<Value = Edit> {
+    let route = || (select(vec![0, 0, 1, 2]), 0..PATHS);
+    prop_oneof![
+        route().prop_map(|(at, path)| Edit::RemoveRoute(at, path)),
+        route().prop_map(|(at, path)| Edit::Details(at, path)),
+        route().prop_map(|(at, path)| Edit::Rematch(at, path)),
+        route().prop_map(|(at, _)| Edit::Rename(at)),
+    ]
+}
+
 /// Edits of listeners and of the resources below them.
 fn referrer_edits() -> impl Strategy<Value = Edit> {
     let maybe = || weighted(0.7, picks());
@@ -76,6 +91,7 @@ fn referrer_edits() -> impl Strategy<Value = Edit> {
         8 => (0..ROUTES, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
         4 => (select(vec![0, 0, 1, 2]), 0..PATHS, picks(), select(vec![0, 5, 50]))
             .prop_map(|(at, path, to, percent)| Edit::Canary(at, path, to, percent)),
+        3 => route_edits(),
         3 => (INNER..=OWN, 0..PATHS, maybe()).prop_map(|(at, path, to)| Edit::Route(at, path, to)),
         2 => (select(vec![0, 0, 1, 2, OWN]), 0..PATHS).prop_map(|(at, path)| Edit::Hop(at, path)),
         1 => maybe().prop_map(Edit::InnerFilter),

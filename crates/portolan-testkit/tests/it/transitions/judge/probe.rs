@@ -19,6 +19,9 @@ pub(super) const PATHS: usize = 2;
 /// One request for each path on each port.
 pub(super) const PROBES: usize = PORTS * PATHS;
 
+/// The word for a path without a route.
+pub(super) const NO_ROUTE: &str = "none=1";
+
 pub(super) type Key = (TypeUrl, Name);
 
 /// The bodies of resources, in the words of fixtures. In a listener, filter chain or extension configuration, `to` is the
@@ -80,6 +83,33 @@ pub(super) fn shares(word: &str) -> BTreeMap<&str, u8> {
 pub(super) fn needed_clusters(body: &str) -> Vec<&str> {
     let words = body.split(' ');
     words.flat_map(|word| shares(word).into_keys()).collect()
+}
+
+/// The route of one path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Route<'a> {
+    /// The word with its clusters, or with its denial.
+    pub(super) action: &'a str,
+    /// Whether it has fields that follow its clusters.
+    pub(super) has_details: bool,
+    /// Which of two matches it has.
+    pub(super) is_rematched: bool,
+}
+
+impl<'a> Route<'a> {
+    /// Reads the words of a route configuration.
+    pub(super) fn of(body: &'a str, path: usize) -> Option<Self> {
+        let action = body.split(' ').nth(1 + path)?;
+        if action == NO_ROUTE {
+            return None;
+        }
+        let has_option = |option| values(body, option).any(|value| value.parse() == Ok(path));
+        Some(Self {
+            action,
+            has_details: has_option("details"),
+            is_rematched: has_option("rematched"),
+        })
+    }
 }
 
 impl Bodies {
@@ -179,8 +209,8 @@ impl<'a> Walk<'a> {
             "fcds" => self.front(FILTER_CHAIN, next, path),
             "scopes" => self.front(SCOPED_ROUTE, "s", path),
             _ => {
-                let action = self.get(ROUTE, next)?.split(' ').nth(1 + path);
-                let action = action.expect("a route for each path");
+                let route = Route::of(self.get(ROUTE, next)?, path);
+                let action = route.ok_or("not found")?.action;
                 let cluster = match split(action) {
                     // The probe belongs to the share of the canary, if that has one.
                     Some((stable, _, 0)) => Some(stable),

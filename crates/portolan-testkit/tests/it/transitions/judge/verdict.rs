@@ -9,6 +9,7 @@ use portolan_engine::Transitions;
 use super::evidence::{Scene, Waits};
 use super::history::{Clusters, History, How, Published, Run};
 use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, needed_clusters};
+use super::protection::check_protection;
 use crate::transitions::harness::{secs, times};
 
 /// The one-way trips that a commit may take, including the search for the invalid resource of a NACKed response.
@@ -37,6 +38,7 @@ pub(super) fn judge(history: &History) -> Result<(), String> {
     let finding = finding.and_then(|()| court.follow());
     let finding = finding.and_then(|()| court.check_end());
     let finding = finding.and_then(|()| court.check_evidence());
+    let finding = finding.and_then(|()| check_protection(&safe));
     finding.map_err(|finding| {
         let published = safe.published.iter().enumerate();
         let published = published.map(|(at, of)| {
