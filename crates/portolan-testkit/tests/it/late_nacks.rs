@@ -108,7 +108,7 @@ fn a_rejected_return_to_the_acked_version_is_nacked() {
 /// A client that has not answered these changes of single routes, and then sends an error with the newest nonce and version.
 fn late_error_without_a_name(agent: &str, changed: &[&str]) -> Pair<PlainClient> {
     let source = TestSource::new();
-    source.put(changed.iter().map(|name| fixture::route(name, ["old"])));
+    source.put(changed.iter().map(|name| fixture::route(*name, ["old"])));
     let setup = Setup::default().with_node(Node::new("n").with_user_agent(agent, "1.40.0"));
     let mut pair = Pair::open(PlainClient::sotw().without_acks(), &source, setup);
     pair.client.subscribe(&ROUTE, changed.iter().copied());
@@ -116,7 +116,7 @@ fn late_error_without_a_name(agent: &str, changed: &[&str]) -> Pair<PlainClient>
     pair.client.ack(&ROUTE);
     pair.drive();
     for name in changed {
-        source.put([fixture::route(name, ["new"])]);
+        source.put([fixture::route(*name, ["new"])]);
         pair.advance(Duration::from_secs(10));
     }
     pair.take_events();
@@ -148,7 +148,9 @@ fn an_error_that_names_no_resource_is_late_only_from_envoy() {
 
 #[test]
 fn a_late_nack_of_routes_makes_suspects_of_all_earlier_responses() {
-    let pair = late_error_without_a_name("envoy", &["a", "b", "c"]);
+    let mut pair = late_error_without_a_name("envoy", &["a", "b", "c"]);
+    pair.client.ack(&ROUTE);
+    pair.drive();
     let resent = pair.client.received()[4..]
         .iter()
         .flat_map(|response| response.resources.iter());
