@@ -115,7 +115,7 @@ impl XdsServerBuilder {
     /// Overrides the features of single clients: whether they support TTLs, whether a request without names
     /// subscribes to all resources, and whether claimed names count as subscriptions. Default: [`ClientFeatures::of`], which reads the features from the node.
     ///
-    /// The server calls the function once per stream, before the admission check. If it panics, the server closes the stream.
+    /// The server calls the function once per stream, after the admission check. If it panics, the server closes the stream.
     ///
     /// ```
     /// use std::sync::Arc;

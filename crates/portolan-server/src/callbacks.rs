@@ -159,11 +159,23 @@ impl<'a> RequestInfo<'a> {
 
     /// Number of names in a SotW request, or of new names in a delta request. It includes the claimed names if these
     /// [count as subscriptions](crate::ClientFeatures::with_claims_as_subscriptions).
+    ///
+    /// The admission check of a stream's first request runs before the client's features are known. There the number includes no
+    /// claims, so limit [`claims`](Self::claims) too.
     #[must_use]
     pub fn names(&self) -> usize {
         match self.request {
             Request::Sotw(request) => request.repeated_names.unwrap_or(request.names.len()),
             Request::Delta(request) => request.subscribe.len() + self.subscribing_claims,
+            _ => 0,
+        }
+    }
+
+    /// Number of names in `initial_resource_versions` of a delta request, whether or not they count as subscriptions.
+    #[must_use]
+    pub fn claims(&self) -> usize {
+        match self.request {
+            Request::Delta(request) => request.initial_versions.len(),
             _ => 0,
         }
     }

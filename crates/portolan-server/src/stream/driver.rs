@@ -104,7 +104,11 @@ impl<'a> Driver<'a> {
         let session = &server.session;
         let session = config.transitions.session(session, node, &opened.call.peer);
         let mut session = Session::new(method.variant(), scope.clone(), session);
-        session.set_features(opened.features);
+        // The user's function may read what the admission check, the node hash and the callbacks have stored.
+        let features = config.features.node(node);
+        session.set_features(features);
+        let mut first = opened.first;
+        first.count_claims(features);
         // A reconnecting client may have applied responses that it never ACKed, so its versions prove nothing for these
         // resources. The session must know them before it reads the first request.
         let (registration, unacked) = server.unacked.open(node.id(), &scope);
@@ -122,8 +126,8 @@ impl<'a> Driver<'a> {
             call: again.then_some(opened.call),
             node: opened.node,
             nodes: opened.nodes,
-            features: opened.features,
-            inbound: Some(opened.first),
+            features,
+            inbound: Some(first),
             postponed: PostponedRequest::new(),
             epoch,
             start: opened.start,

@@ -40,7 +40,7 @@ fn subscribe(stream: &OpenStream, opened: &mut Opened) -> Result<Fetch, CloseRea
     let Opened {
         call,
         view,
-        features,
+        node,
         first,
         ..
     } = opened;
@@ -50,7 +50,8 @@ fn subscribe(stream: &OpenStream, opened: &mut Opened) -> Result<Fetch, CloseRea
         // The decoder only returns requests of the method's variant.
         return Err(CloseReason::Panicked);
     };
-    let fetch = Fetch::new(request, &call.scope, &stream.server.session)?.with_features(*features);
+    let features = stream.server.config.features.node(node);
+    let fetch = Fetch::new(request, &call.scope, &stream.server.session)?.with_features(features);
     view.requested_with(info.type_url, first.request.versions());
     // Subscribe before loading, so that a change wakes the call, and names are looked up.
     view.subscription_changed(&fetch.subscription());

@@ -6,7 +6,6 @@ use std::task::Waker;
 use bytes::Bytes;
 use portolan_core::internal::unpoisoned;
 use portolan_core::{Node, View};
-use portolan_engine::ClientFeatures;
 
 use super::state::{Call, OpenStream};
 use crate::limits::start_queue::Start;
@@ -22,7 +21,6 @@ pub(super) struct Opened {
     pub(super) view: Box<dyn View>,
     pub(super) node: Arc<Node>,
     pub(super) nodes: NodeWatch,
-    pub(super) features: ClientFeatures,
     /// The first request, which was not processed yet.
     pub(super) first: Inbound,
     /// `None` for a `Fetch` call.
@@ -43,7 +41,7 @@ pub(super) async fn open(
         reason = stream.interrupted() => return Err(reason),
         first = requests.next() => first?.ok_or(CloseReason::HalfClosed)?,
     };
-    let mut first = first.decode(&stream.server.large_work).await?;
+    let first = first.decode(&stream.server.large_work).await?;
     let mut nodes = NodeWatch::default();
     let node = first_node(stream, &mut nodes, first.node.clone())?;
     // From here on, observers and the log know the node, even if the stream is denied.
@@ -54,8 +52,6 @@ pub(super) async fn open(
         .server
         .open_streams
         .update(&stream.info, &stream.signal);
-    let features = stream.server.config.features.node(&known);
-    first.count_claims(features);
     let scope = call.scope.clone();
     let revocations = stream.server.open_streams.revocations();
     admit(stream, &mut call, &node, RequestInfo::of(&scope, &first)).await?;
@@ -98,7 +94,6 @@ pub(super) async fn open(
         view,
         node: known,
         nodes,
-        features,
         first,
         start,
     })

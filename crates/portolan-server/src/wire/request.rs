@@ -37,7 +37,7 @@ pub(crate) struct Inbound {
 }
 
 impl Inbound {
-    /// Counts the claims of the request as subscriptions if they are such for its client, so that the admission check and the
+    /// Counts the claims of the request as subscriptions if they are such for its client, so that the callbacks and the
     /// estimate of the work see them.
     pub(crate) fn count_claims(&mut self, features: ClientFeatures) {
         if let Request::Delta(request) = &self.request

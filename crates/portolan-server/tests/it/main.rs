@@ -27,6 +27,7 @@ mod own_node_only;
 mod patience;
 mod postponed_request;
 mod reflection;
+mod released;
 mod requests;
 mod responses;
 mod schema;
