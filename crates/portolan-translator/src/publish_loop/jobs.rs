@@ -155,15 +155,19 @@ impl<M, G: GroupKey, D> Jobs<M, G, D> {
         Some(input)
     }
 
-    /// Stores the result of a job, and begins the next job of its worker. Without one, the worker must end.
+    /// Stores the result of a job, and begins the next job of its worker if `slice_end` has not come. Without a job, the worker must end.
     pub(super) fn continue_after(
         &mut self,
         now: Duration,
         id: JobId,
         end: End,
+        slice_end: Duration,
     ) -> Option<Input<M, G, D>> {
         if let Some(running) = remove(&mut self.running, id) {
             self.ended.push(running.ended(now, end));
+            if now >= slice_end {
+                return None;
+            }
             // The next job takes the place of this one, and has a later deadline. So the timer of the loop covers it.
             return self.begin(now);
         }
@@ -281,7 +285,7 @@ mod tests {
 
     /// Ends a job, and returns the next one of its worker.
     fn finish(jobs: &mut Jobs<(), usize, ()>, id: JobId) -> Option<JobId> {
-        let next = jobs.continue_after(NOW, id, End::Panicked(String::new()));
+        let next = jobs.continue_after(NOW, id, End::Panicked(String::new()), Duration::MAX);
         next.map(|input| input.id)
     }
 

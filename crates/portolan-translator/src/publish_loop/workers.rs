@@ -2,8 +2,10 @@
 //!
 //! A worker is a task of Tokio's blocking pool. The loop starts it with one job, and it continues with further ones while groups are
 //! queued. A task for each group would put a thread to sleep and wake it again, which costs more than a small translation.
+//! After [`TIME_SLICE`] the worker returns its thread, and the loop starts another worker behind the pool's other tasks.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use portolan_core::GroupKey;
 use portolan_core::internal::{catch_panic, lock};
@@ -14,6 +16,10 @@ use tokio::time::Instant;
 use super::config::Config;
 use super::jobs::{End, Ended, Input, Jobs};
 use crate::stages::Stages;
+
+/// After this time, a worker begins no further job. In a small pool, the program's other tasks wait for the thread, and so do the
+/// other workers, whose deadlines run already.
+const TIME_SLICE: Duration = Duration::from_millis(10);
 
 /// The loop's handle of its workers. If it is dropped, each worker ends after its present job.
 pub(super) struct Workers<M, G: GroupKey, D> {
@@ -95,12 +101,13 @@ impl<M, G: GroupKey, D> Drop for Workers<M, G, D> {
 impl<M, G: GroupKey, D> Shared<M, G, D> {
     /// The life of a worker.
     fn work(&self, first: Input<M, G, D>) {
+        let slice_end = self.epoch.elapsed() + TIME_SLICE;
         let mut next = Some(first);
         while let Some(input) = next {
             let id = input.id;
             let end = self.run(input);
             let mut jobs = lock(&self.jobs);
-            next = jobs.continue_after(self.epoch.elapsed(), id, end);
+            next = jobs.continue_after(self.epoch.elapsed(), id, end, slice_end);
             // The last result of a worker does not wait for a batch, which may never be complete.
             let wakes_loop = next.is_none() || jobs.has_results_for_loop();
             drop(jobs);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use portolan_core::{GroupObserver, Node, Peer, SnapshotBuilder};
 use portolan_translator::{BoxError, Change, GroupWatch, Outcome, PublishLoop, Publisher};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::task::{JoinHandle, yield_now};
+use tokio::task::{JoinHandle, spawn_blocking, yield_now};
 use tokio::time::advance;
 
 use crate::bed::ms;
@@ -184,4 +184,22 @@ async fn the_workers_of_a_dropped_loop_begin_no_further_translation() {
     drop(bed.publisher);
     // The channel closes when the last worker drops the translator.
     assert!(bed.begun.recv().await.is_none());
+}
+
+#[test]
+fn other_work_gets_the_only_blocking_thread_during_a_large_change() {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime
+        .enable_time()
+        .start_paused(true)
+        .max_blocking_threads(1);
+    runtime.build().unwrap().block_on(async {
+        let mut bed = Stepped::start(50);
+        let first = bed.next().await;
+        let other_work = spawn_blocking(|| ());
+        let_loop_run(ms(10)).await;
+        drop(first);
+        let _second = bed.next().await;
+        assert!(other_work.is_finished());
+    });
 }
