@@ -10,19 +10,10 @@ use super::store::Store;
 use super::writer::OnDemandCacheWriter;
 use crate::SnapshotCache;
 
-/// A cache of snapshots that also looks up names that clients request and no snapshot contains. Call
-/// [`split`](Self::split) to get its handles.
+/// A cache that looks up resources when clients request them.
 ///
 /// Use it for on-demand virtual hosts and clusters, and for other resources that are too many to send to all clients.
-/// The snapshot that you publish for a group is its *base*. A wildcard includes the base, except for its
-/// [on-demand](portolan_core::Resource::on_demand) resources.
-///
-/// If a client subscribes to a name that the base does not contain, the name is *pending* until it is resolved, and the
-/// client only receives a response afterwards. The result can depend on the group, and is not part of a wildcard. After
-/// the last client of the group unsubscribes, the resolution is cancelled or its result is removed.
-///
-/// To resolve names, implement [`Resolver`](super::Resolver) and call [`Resolutions::run`]. A name is resolved once, so call
-/// [`OnDemandCacheWriter::resolve_again`] when the source of the resolver changes.
+/// Implement a [`Resolver`](super::Resolver), [`split`](Self::split) the cache, and pass the resolver to [`Resolutions::run`]:
 ///
 /// ```
 /// use portolan_cache::{Clock, OnDemandCache, RequestedName, Resolution, Resolver, SnapshotCache};
@@ -45,6 +36,21 @@ use crate::SnapshotCache;
 ///     resolutions.run(Catalog, clock).await;
 /// }
 /// ```
+///
+/// A name is resolved once, so call [`OnDemandCacheWriter::resolve_again`] when the source of the resolver changes.
+///
+/// # Published and resolved resources
+///
+/// The snapshot that you publish for a group is its *base*. The resolver gets the subscribed names that the base lacks, and the
+/// client receives a response for a name when its lookup ends. After the last client of the group unsubscribes, the cache cancels
+/// the lookup or removes the result.
+///
+/// A wildcard covers the base, except for [on-demand](portolan_core::Resource::on_demand) resources. It never covers a result.
+///
+/// # Failed lookups
+///
+/// Only the resolver decides that a name does not exist. A lookup that panics or exceeds a [limit](OnDemandLimits) counts as
+/// [unavailable](super::Resolution::failed): clients keep their resources, and the cache tries again.
 #[derive(Debug)]
 #[must_use]
 pub struct OnDemandCache<H: NodeHash> {

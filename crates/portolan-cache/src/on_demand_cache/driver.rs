@@ -20,10 +20,12 @@ use crate::contain::contain;
 /// Number of rounds after which other tasks can run. A client can cause very many steps at once.
 const ROUNDS_AT_ONCE: usize = 16;
 
-/// Resolves names.
+/// Looks up the names that clients request from an [`OnDemandCache`](super::OnDemandCache), whose documentation has an example.
 ///
-/// A resolution is dropped after the last client unsubscribed from the name, or after [a
-/// deadline](super::OnDemandLimits::with_deadline). If it panics, it fails, and other resolutions continue.
+/// Return [`Resolution::found`] or [`Resolution::absent`], and [`Resolution::failed`] while your source is down.
+///
+/// The cache drops a lookup after the last client unsubscribed from the name, or at the
+/// [deadline](super::OnDemandLimits::with_deadline). A panic fails only its own lookup.
 pub trait Resolver<K>: Send + Sync + 'static {
     /// Resolves a name. The result is shared by all clients of the group.
     fn resolve(&self, requested: &RequestedName<K>) -> impl Future<Output = Resolution> + Send;

@@ -2,9 +2,17 @@ use std::time::Duration;
 
 /// The limits of an [`OnDemandCache`](super::OnDemandCache), since clients can request arbitrary names.
 ///
-/// If a name is not resolved in time, or exceeds a limit, the cache logs a warning, and tries again later while a client is
-/// subscribed to the name. Until then, a previous result remains. A name without a previous result is reported as missing, so after
-/// a restart a reconnecting client loses its resource. Choose limits within which all names of your fleet are resolved at once.
+/// ```
+/// use std::time::Duration;
+///
+/// use portolan_cache::OnDemandLimits;
+///
+/// // For a database with 16 connections, whose queries can take several seconds.
+/// let limits = OnDemandLimits::default().with_at_once(16).with_deadline(Duration::from_secs(10));
+/// ```
+///
+/// A lookup that exceeds a limit counts as [unavailable](super::Resolution::failed), so clients keep their resources. The cache logs
+/// a warning, and tries again while a client is subscribed to the name.
 #[derive(Clone, Copy, Debug)]
 pub struct OnDemandLimits {
     at_once: usize,
@@ -16,14 +24,16 @@ pub struct OnDemandLimits {
 
 impl OnDemandLimits {
     /// Sets the maximum number of concurrent resolutions. Default: 64.
+    ///
+    /// Repeated lookups get half of this number, rounded up, so that new names do not wait for them.
     #[must_use]
     pub fn with_at_once(mut self, resolutions: usize) -> Self {
         self.at_once = resolutions.max(1);
         self
     }
 
-    /// Sets the maximum number of names that wait for a resolution, including running ones. Further names are reported
-    /// as missing immediately. Default: 10,000.
+    /// Sets the maximum number of names that wait for a resolution, including running ones. Further names are unavailable
+    /// until their retry. Default: 10,000.
     ///
     /// One group, and thus one client, gets at most half of this number, so that it cannot lock the others out.
     #[must_use]
@@ -40,10 +50,9 @@ impl OnDemandLimits {
         self
     }
 
-    /// Sets the time after which a lookup fails. Default: 4 s. This is less than the 5 s after which Envoy fails a request that
-    /// waits for an on-demand cluster.
+    /// Sets the time after which a lookup fails. Default: 4 s.
     ///
-    /// A name without a previous result is then reported as missing. The time in the queue counts, and a later result is discarded.
+    /// The time in the queue counts, and a later result is discarded.
     #[must_use]
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;

@@ -1,8 +1,7 @@
 //! Snapshots, combined with resources that are looked up on demand.
 //!
-//! `resolve_again` gives outdated names half of the concurrent lookups, and keeps the rest in a list without a deadline. In the queue
-//! of new names, a large catalog would exceed the limits, and requests would fail. A running lookup is not cancelled but followed by
-//! another, so that a source that keeps changing still gets results.
+//! A `view` passes the subscriptions of a stream to the `store`, which locks the state machine in `names` and publishes its results.
+//! The `driver` takes the steps of that state machine, and calls the user's resolver.
 
 mod cache;
 mod driver;

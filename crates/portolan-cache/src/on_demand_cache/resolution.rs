@@ -24,6 +24,10 @@ impl<K> RequestedName<K> {
             name,
         }
     }
+
+    pub(super) fn key(&self) -> (TypeUrl, Name) {
+        (self.type_url.clone(), self.name.clone())
+    }
 }
 
 /// The result of resolving a name.
@@ -56,6 +60,9 @@ pub enum Keep {
 
 impl Resolution {
     /// The name belongs to this resource. It must have the requested name, or have it as an alias.
+    ///
+    /// A resource has one result: the newest lookup of any of its names updates all subscribers. So return the same resource, with
+    /// all aliases, for each name.
     pub fn found(resource: Resource) -> Self {
         Self::of(Found::Resource(resource))
     }
@@ -67,10 +74,12 @@ impl Resolution {
         Self::of(Found::Absent)
     }
 
-    /// The resource is unavailable. For clusters, Envoy waits for its own timeout unless the code is `NOT_FOUND`.
+    /// The lookup has failed. Return this with [`ResourceFailure::unavailable`] while your source is down.
     ///
-    /// If the resolver has already found the name or its absence, that result remains until a later attempt succeeds. Only the codes
-    /// `NOT_FOUND` and `PERMISSION_DENIED` replace it.
+    /// Clients keep their resource, and the cache [tries again](super::OnDemandLimits::with_retry_after). The previous answer of
+    /// the resolver remains without a time limit. A request that needs a new cluster waits for Envoy's own timeout.
+    ///
+    /// The codes `NOT_FOUND` and `PERMISSION_DENIED` count as answers, and replace the previous one.
     ///
     /// Clients and the log get the text of the failure verbatim, so it must not contain a secret.
     pub fn failed(failure: ResourceFailure) -> Self {

@@ -52,7 +52,7 @@ impl<K: GroupKey> Resolutions<K> {
     }
 
     /// Marks a resolution as failed because of an error in the resolver. An earlier result remains published.
-    /// Otherwise, the name is reported as missing until the next attempt.
+    /// Otherwise, the name is unavailable until the next attempt.
     #[doc(hidden)]
     pub fn fail(&self, ticket: Ticket, now: Duration) {
         self.store.settle([(ticket, None)], now);

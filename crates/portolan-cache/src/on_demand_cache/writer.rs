@@ -37,12 +37,14 @@ impl<K: GroupKey> OnDemandCacheWriter<K> {
         self.store.clear_base(group);
     }
 
-    /// Changes the result for a requested name, for example because the resource was changed or removed. Clients that
-    /// are subscribed to the name are updated. A running resolution is cancelled, and a time limit of the previous
-    /// result continues.
+    /// Sets the result for a name without a lookup, and updates its subscribers. Call it if your source reports changed and deleted
+    /// resources one by one. The resource's own name also reaches the clients that have the resource by an alias.
     ///
-    /// Returns `false` and does nothing if there is neither a subscription to the name nor a result that is kept. The
-    /// name is then resolved when a client requests it.
+    /// Returns `false` if the cache has neither a subscription nor a result for the name. The name is then resolved when a client
+    /// requests it.
+    ///
+    /// A running lookup of the name is cancelled, and a time limit of the previous result continues. The requested aliases of a
+    /// deleted resource are looked up again, so update the resolver's source first.
     pub fn revise(&self, requested: &RequestedName<K>, resolution: Resolution) -> bool {
         self.store.revise(requested, resolution)
     }
@@ -61,6 +63,9 @@ impl<K: GroupKey> OnDemandCacheWriter<K> {
     }
 
     /// Like [`resolve_again`](Self::resolve_again), for the names that `is_selected` accepts.
+    ///
+    /// To update or delete a resource, select its own name. The function gets that name also if clients have requested only an
+    /// alias. Select new aliases too, because the cache does not know their resource yet.
     pub fn resolve_again_if(&self, mut is_selected: impl FnMut(&RequestedName<K>) -> bool) {
         self.store.resolve_again(&mut is_selected);
     }

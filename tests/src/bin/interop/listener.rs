@@ -26,6 +26,11 @@ pub(crate) fn router() -> HttpFilter {
 pub(crate) fn on_demand(clusters: Option<ConfigSource>) -> HttpFilter {
     let odcds = clusters.map(|source| OnDemandCds {
         source: Some(source),
+        // The default of 5 s equals the timeout of the test's own requests.
+        timeout: Some(portolan::types::prost_types::Duration {
+            seconds: 2,
+            nanos: 0,
+        }),
         ..OnDemandCds::default()
     });
     build::http_filter("envoy.filters.http.on_demand", &OnDemand { odcds })

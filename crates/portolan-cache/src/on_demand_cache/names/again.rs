@@ -1,23 +1,23 @@
-//! Resolves names again after their source has changed.
+//! Repeats lookups: after a change of the source, after a failure, and when a result expires.
 //!
 //! Say the cache has 50,000 results, and the user marks all as outdated. In the queue of resolutions they would exceed its limit and
-//! its deadline, and a client's new name would be reported as missing. So they wait in a list of their own, and only a few at a
-//! time enter that queue.
+//! its deadline, and a client's new name would fail. So they wait in a list of their own, and only a few at a time enter that queue.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use portolan_core::{FailureCode, GroupKey};
+use portolan_core::GroupKey;
 
-use super::{Key, Names, Stage, is_answer};
+use super::results::Moment;
+use super::{Key, Names, Stage};
 use crate::on_demand_cache::queue::Queue;
-use crate::on_demand_cache::resolution::{Found, RequestedName};
+use crate::on_demand_cache::resolution::RequestedName;
 use crate::on_demand_cache::step::Ticket;
 
 /// The names whose results may differ from their source.
 #[derive(Debug, Default)]
 pub(super) struct Outdated {
-    /// Names with a result, oldest first.
+    /// Names with a result or an error, oldest first. The groups take turns.
     known: Queue,
     /// Names whose running resolution may have read the source before it changed.
     running: BTreeSet<Ticket>,
@@ -44,21 +44,38 @@ impl Outdated {
 }
 
 impl<K: GroupKey> Names<K> {
-    /// The ticket of the newest name. Later names have higher ones.
-    pub(in crate::on_demand_cache) fn newest_ticket(&self) -> Ticket {
+    /// Notes a change of the source, and returns the ticket of the newest name. Later names have higher ones.
+    pub(in crate::on_demand_cache) fn begin_change(&mut self) -> Ticket {
+        self.note_change();
         Ticket(self.given)
     }
 
-    /// The names with a ticket in this range, in the order of their tickets.
+    pub(super) fn note_change(&mut self) -> Moment {
+        self.last_change = self.moment.advance();
+        self.last_change
+    }
+
+    /// The tickets in this range in their order, each with the names that select it: the requested one, and for an alias the
+    /// resource's own name.
     pub(in crate::on_demand_cache) fn requested(
         &self,
         tickets: (Bound<Ticket>, Bound<Ticket>),
-    ) -> impl Iterator<Item = (Ticket, RequestedName<K>)> {
-        let range = self.tickets.range(tickets);
-        range.map(|(ticket, requested)| (*ticket, requested.clone()))
+    ) -> impl Iterator<Item = (Ticket, Vec<RequestedName<K>>)> {
+        self.tickets.range(tickets).map(|(ticket, requested)| {
+            let mut names = vec![requested.clone()];
+            for name in self.held_by(&requested.group, &requested.key()) {
+                if *name != requested.name {
+                    names.push(RequestedName {
+                        name: name.clone(),
+                        ..requested.clone()
+                    });
+                }
+            }
+            (*ticket, names)
+        })
     }
 
-    /// Notes that the source of a name has changed. Returns the published names that change.
+    /// Notes that a name needs another lookup. Returns the published names that change.
     pub(in crate::on_demand_cache) fn mark_outdated(&mut self, ticket: Ticket) -> Vec<Key> {
         // A name keeps its place. Otherwise frequent changes would keep the last names from being resolved.
         if self.outdated.contains(ticket) {
@@ -76,7 +93,11 @@ impl<K: GroupKey> Names<K> {
             }
             Stage::Known if entry.subscribers == 0 => return self.forget(ticket),
             Stage::Known => {
-                self.outdated.known.push(ticket, 0);
+                let round = self.group(ticket).map_or(0, |group| group.outdated_round);
+                let next = self.outdated.known.push(ticket, round);
+                if let Some(group) = self.group(ticket) {
+                    group.outdated_round = next;
+                }
             }
         }
         Vec::new()
@@ -96,28 +117,5 @@ impl<K: GroupKey> Names<K> {
             self.enqueue_without_limit(ticket);
             self.outdated.renewing.insert(ticket);
         }
-    }
-
-    /// The previous result of a name, if a failure must not replace it.
-    pub(super) fn previous_answer(&mut self, ticket: Ticket) -> Option<Found> {
-        match &self.entry(ticket)?.shown {
-            None => Some(Found::Absent),
-            Some(resource) if resource.is_resource() => Some(Found::Resource(resource.clone())),
-            // The name is pending, or its previous resolution has failed too.
-            Some(_) => None,
-        }
-    }
-}
-
-/// Whether the result of a resolver says nothing about the requested name.
-pub(super) fn has_failed<K>(requested: &RequestedName<K>, found: &Found) -> bool {
-    match found {
-        Found::Resource(resource) => !is_answer(requested, resource),
-        Found::Absent => false,
-        // These two codes are answers of the source: a client must lose a resource that was deleted or revoked.
-        Found::Failed(failure) => !matches!(
-            failure.code(),
-            FailureCode::NotFound | FailureCode::PermissionDenied
-        ),
     }
 }

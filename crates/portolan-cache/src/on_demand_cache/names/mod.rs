@@ -1,23 +1,27 @@
 //! The requested names and their results, as a state machine without I/O, clocks and locks.
+//!
+//! This file has the subscriptions, the queue and the timers. `answers` ends a lookup, `again` repeats one, and `results` has the
+//! entries to publish.
 
 mod again;
+mod answers;
+mod results;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use portolan_core::{GroupKey, Name, Resource, ResourceFailure, TypeUrl};
+use portolan_core::{GroupKey, Name, Resource, TypeUrl};
 
-use self::again::{Outdated, has_failed};
+use self::again::Outdated;
+use self::results::{Effects, Moment, Results};
 use super::failures::Failures;
 use super::limits::OnDemandLimits;
 use super::queue::Queue;
-use super::resolution::{Found, Keep, RequestedName, Resolution};
+use super::resolution::RequestedName;
 use super::step::{Step, Ticket};
 
 /// All names of a request have their timers at the same moment. After this many, the deadline is still due.
 const TIMERS_AT_ONCE: usize = 64;
-
-const WRONG_RESOURCE: &str = "the resource has neither the requested name nor this alias";
 
 /// A name of a type.
 type Key = (TypeUrl, Name);
@@ -41,17 +45,28 @@ pub(super) struct Names<K: GroupKey> {
     failures: Failures<K>,
     steps: VecDeque<Step<K>>,
     now: Duration,
+    moment: Moment,
+    /// When the user last reported a change of the source.
+    last_change: Moment,
 }
 
 #[derive(Debug, Default)]
 struct GroupNames {
     entries: BTreeMap<Key, Entry>,
-    /// The requested names that resulted in each published name.
-    placed: BTreeMap<Key, BTreeSet<Name>>,
+    results: Results,
     /// Number of names that wait for a resolution.
     waiting: usize,
     /// The next round of the queue.
     round: u64,
+    /// The next round among the outdated names.
+    outdated_round: u64,
+}
+
+impl GroupNames {
+    fn tickets_of(&self, requested: &[Key]) -> Vec<Ticket> {
+        let entries = requested.iter().filter_map(|key| self.entries.get(key));
+        entries.map(|entry| entry.ticket).collect()
+    }
 }
 
 #[derive(Debug)]
@@ -59,8 +74,8 @@ struct Entry {
     ticket: Ticket,
     subscribers: usize,
     stage: Stage,
-    /// The published entry for the name, if any.
-    shown: Option<Resource>,
+    /// The start of the last lookup.
+    started: Moment,
     timer: Option<Duration>,
     /// Whether a resolution was started, so that its end must be reported.
     begun: bool,
@@ -94,12 +109,14 @@ impl<K: GroupKey> Names<K> {
             failures: Failures::default(),
             steps: VecDeque::new(),
             now: Duration::ZERO,
+            moment: Moment::default(),
+            last_change: Moment::default(),
         }
     }
 
     /// Adds a subscription to a name. Returns the names to publish before the subscriber loads the snapshot.
     pub(super) fn subscribe(&mut self, requested: RequestedName<K>, in_base: bool) -> Vec<Key> {
-        let key = (requested.type_url.clone(), requested.name.clone());
+        let key = requested.key();
         let group = self.groups.entry(requested.group.clone()).or_default();
         if let Some(entry) = group.entries.get_mut(&key) {
             entry.subscribers += 1;
@@ -107,7 +124,9 @@ impl<K: GroupKey> Names<K> {
                 self.idle.remove(entry.ticket);
             }
             // The thread that changed the entry may not have published it yet.
-            return Vec::from_iter(entry.shown.is_some().then_some(key));
+            let results = &group.results;
+            let has_entry = results.at(&key).is_some() || !results.held_by(&key).is_empty();
+            return Vec::from_iter(has_entry.then_some(key));
         }
         self.given += 1;
         let ticket = Ticket(self.given);
@@ -115,7 +134,7 @@ impl<K: GroupKey> Names<K> {
             ticket,
             subscribers: 1,
             stage: Stage::InBase,
-            shown: None,
+            started: Moment::default(),
             timer: None,
             begun: false,
             kept: false,
@@ -131,7 +150,7 @@ impl<K: GroupKey> Names<K> {
 
     /// Removes a subscription to a name. Returns the published names that change.
     pub(super) fn unsubscribe(&mut self, requested: &RequestedName<K>) -> Vec<Key> {
-        let key = (requested.type_url.clone(), requested.name.clone());
+        let key = requested.key();
         let group = self.groups.get_mut(&requested.group);
         let Some(entry) = group.and_then(|group| group.entries.get_mut(&key)) else {
             return Vec::new();
@@ -169,7 +188,7 @@ impl<K: GroupKey> Names<K> {
                 continue;
             }
             self.leave(ticket);
-            self.show(ticket, None);
+            self.remove_result(ticket);
             let ended = self.entry(ticket).is_some_and(|entry| {
                 entry.stage = Stage::InBase;
                 std::mem::take(&mut entry.begun)
@@ -180,65 +199,24 @@ impl<K: GroupKey> Names<K> {
 
     /// The entry that is published for a name in addition to the base.
     pub(super) fn at(&self, group: &K, url: &TypeUrl, name: &Name) -> Option<&Resource> {
-        let names = self.groups.get(group)?;
-        let requested_names = names.placed.get(&(url.clone(), name.clone()))?;
-        let shown = |requested_name: &Name| {
-            let entry = names.entries.get(&(url.clone(), requested_name.clone()))?;
-            entry.shown.as_ref()
-        };
-        let mut all = requested_names.iter().filter_map(shown);
-        // The same resource may have been requested by name and by alias.
-        all.clone().find(|r| r.is_resource()).or_else(|| all.next())
+        self.groups
+            .get(group)?
+            .results
+            .at(&(url.clone(), name.clone()))
     }
 
-    /// The name of the resource that a requested name is an alias of.
-    pub(super) fn aliased(&self, group: &K, url: &TypeUrl, name: &Name) -> Option<&Name> {
-        let entries = &self.groups.get(group)?.entries;
-        let shown = entries.get(&(url.clone(), name.clone()))?.shown.as_ref()?;
-        Some(shown.name()).filter(|shown| *shown != name)
+    /// The own names of the resources that are published because of a requested name.
+    pub(super) fn held_by(&self, group: &K, requested: &Key) -> &[Name] {
+        match self.groups.get(group) {
+            Some(names) => names.results.held_by(requested),
+            None => &[],
+        }
     }
 
     /// All entries that are published for a group in addition to its base.
     pub(super) fn all(&self, group: &K) -> impl Iterator<Item = &Resource> {
         let names = self.groups.get(group);
-        let placed = names.into_iter().flat_map(|names| names.placed.keys());
-        placed.filter_map(|(url, name)| self.at(group, url, name))
-    }
-
-    /// Stores the result of a resolution, unless it was cancelled.
-    pub(super) fn answer(&mut self, ticket: Ticket, resolution: Resolution) -> Vec<Key> {
-        if !self.is_running(ticket) {
-            return Vec::new();
-        }
-        let is_outdated = self.outdated.contains(ticket);
-        let mut previous = None;
-        if let Some(requested) = self.tickets.get(&ticket)
-            && has_failed(requested, &resolution.found)
-        {
-            let (reason, error) = match &resolution.found {
-                Found::Failed(error) => ("the resolver returned an error", Some(error.to_string())),
-                _ => (WRONG_RESOURCE, None),
-            };
-            self.failures.add(reason, requested, error);
-            previous = self.previous_answer(ticket);
-        }
-        let changed = match previous {
-            Some(found) => self.retry_later(ticket, found, resolution.keep),
-            None => self.settle(ticket, resolution),
-        };
-        if is_outdated {
-            self.mark_outdated(ticket);
-        }
-        changed
-    }
-
-    /// Marks a resolution as failed, unless it was cancelled.
-    pub(super) fn fail(&mut self, ticket: Ticket) -> Vec<Key> {
-        if self.is_running(ticket) {
-            self.fail_with(ticket, "the resolver panicked")
-        } else {
-            Vec::new()
-        }
+        names.into_iter().flat_map(|names| names.results.all())
     }
 
     #[cfg(test)]
@@ -256,34 +234,6 @@ impl<K: GroupKey> Names<K> {
 
     pub(super) fn group_of(&self, ticket: Ticket) -> Option<&K> {
         self.tickets.get(&ticket).map(|requested| &requested.group)
-    }
-
-    fn is_running(&mut self, ticket: Ticket) -> bool {
-        let entry = self.entry(ticket);
-        entry.is_some_and(|entry| entry.stage == Stage::Running)
-    }
-
-    /// Changes the result for a name. Returns `None` if there is no subscription to it.
-    pub(super) fn revise(
-        &mut self,
-        requested: &RequestedName<K>,
-        resolution: Resolution,
-    ) -> Option<Vec<Key>> {
-        let key = (requested.type_url.clone(), requested.name.clone());
-        let entry = self.groups.get(&requested.group)?.entries.get(&key)?;
-        let ticket = entry.ticket;
-        let stage = entry.stage;
-        let kept = entry.kept;
-        if stage == Stage::InBase {
-            return None;
-        }
-        if stage == Stage::Running {
-            self.steps.push_back(Step::Cancel(ticket));
-        }
-        let left = self.entry(ticket).and_then(|entry| entry.timer);
-        let left = left.filter(|_| kept && stage == Stage::Known);
-        let keep = left.map_or(resolution.keep, |at| Keep::For(at.saturating_sub(self.now)));
-        Some(self.settle(ticket, resolution.keep(keep)))
     }
 
     /// Processes timers, and returns the next step and the names of each group whose published entries may have changed.
@@ -345,10 +295,12 @@ impl<K: GroupKey> Names<K> {
         self.queue_outdated();
         while self.running < self.limits.at_once() {
             let ticket = self.queue.pop()?;
+            let started = self.moment.advance();
             let Some(entry) = self.entry(ticket).filter(|e| e.stage == Stage::Queued) else {
                 continue;
             };
             entry.stage = Stage::Running;
+            entry.started = started;
             entry.begun = true;
             self.running += 1;
             let requested = self.tickets.get(&ticket)?.clone();
@@ -370,28 +322,38 @@ impl<K: GroupKey> Names<K> {
                 }
                 self.fail_with(ticket, "the name was not resolved in time")
             }
-            Stage::Known if entry.subscribers == 0 => self.forget(ticket),
-            Stage::Known => self.enqueue(ticket),
+            // A retry is due, or the result has expired.
+            Stage::Known => self.mark_outdated(ticket),
             Stage::InBase => Vec::new(),
         }
     }
 
-    /// Queues a name for its first or another resolution. The previous result remains published until then.
+    /// Queues a name for its first resolution. The name is pending until that ends.
     fn enqueue(&mut self, ticket: Ticket) -> Vec<Key> {
-        let free = self.limits.waiting().saturating_sub(self.waiting);
-        let Some(group) = self.group(ticket) else {
+        let Some(requested) = self.tickets.get(&ticket).cloned() else {
             return Vec::new();
         };
-        if group.waiting >= free {
+        let changed = self.change_results(&requested.group, |results, effects| {
+            results.add(&requested.key(), effects);
+        });
+        let is_invalid = self.placeholder(&requested).is_none();
+        if is_invalid {
+            return self.fail_with(ticket, "no resource can have the name");
+        }
+        let free = self.limits.waiting().saturating_sub(self.waiting);
+        if self
+            .group(ticket)
+            .is_some_and(|group| group.waiting >= free)
+        {
             return self.fail_with(ticket, "too many names are being resolved");
         }
-        self.enqueue_without_limit(ticket)
+        self.enqueue_without_limit(ticket);
+        changed
     }
 
-    fn enqueue_without_limit(&mut self, ticket: Ticket) -> Vec<Key> {
-        self.outdated.remove(ticket);
+    fn enqueue_without_limit(&mut self, ticket: Ticket) {
         let Some(group) = self.group(ticket) else {
-            return Vec::new();
+            return;
         };
         group.waiting += 1;
         let round = group.round;
@@ -400,86 +362,10 @@ impl<K: GroupKey> Names<K> {
             group.round = next;
         }
         self.waiting += 1;
-        let Some(entry) = self.entry(ticket) else {
-            return Vec::new();
-        };
-        let is_first = entry.stage == Stage::InBase;
-        entry.stage = Stage::Queued;
+        if let Some(entry) = self.entry(ticket) {
+            entry.stage = Stage::Queued;
+        }
         self.unstamped.insert(ticket);
-        let requested = self.tickets.get(&ticket).filter(|_| is_first).cloned();
-        let pending = requested.map(|w| Resource::pending(w.type_url, w.name));
-        match pending {
-            // The name is invalid, so no resource can have it.
-            Some(Err(_)) => self.fail_with(ticket, "no resource can have the name"),
-            Some(Ok(pending)) => self.show(ticket, Some(pending)),
-            None => Vec::new(),
-        }
-    }
-
-    /// Ends a failed resolution. An existing resource or error remains published. Otherwise, the name is reported as missing,
-    /// because only this answer makes all clients continue.
-    fn fail_with(&mut self, ticket: Ticket, why: &'static str) -> Vec<Key> {
-        if let Some(requested) = self.tickets.get(&ticket) {
-            self.failures.add(why, requested, None);
-        }
-        let is_outdated = self.outdated.contains(ticket);
-        let shown = self.entry(ticket).and_then(|entry| entry.shown.clone());
-        let error = shown.as_ref().and_then(Resource::failure);
-        let error = error.filter(|error| !error.is_not_found()).cloned();
-        let found = match shown.filter(Resource::is_resource) {
-            Some(resource) => Found::Resource(resource),
-            None => Found::Failed(error.unwrap_or_else(|| ResourceFailure::not_found(why))),
-        };
-        let changed = self.retry_later(ticket, found, Keep::default());
-        if is_outdated {
-            self.mark_outdated(ticket);
-        }
-        changed
-    }
-
-    /// Publishes `found` until the next attempt. `keep` is the validity of the failure.
-    fn retry_later(&mut self, ticket: Ticket, found: Found, keep: Keep) -> Vec<Key> {
-        let keep = match keep {
-            Keep::WhileSubscribed => Keep::For(self.limits.retry_after()),
-            Keep::For(_) => keep,
-        };
-        let changed = self.settle(ticket, Resolution { found, keep });
-        if let Some(entry) = self.entry(ticket) {
-            entry.kept = false;
-        }
-        changed
-    }
-
-    fn settle(&mut self, ticket: Ticket, resolution: Resolution) -> Vec<Key> {
-        let Some(requested) = self.tickets.get(&ticket).cloned() else {
-            return Vec::new();
-        };
-        self.leave(ticket);
-        let retry = self.limits.retry_after();
-        let (shown, hold) = match (resolution.found, resolution.keep) {
-            (Found::Resource(resource), keep) if is_answer(&requested, &resource) => {
-                (Some(resource.without_wildcard()), keep)
-            }
-            (Found::Resource(_), _) => {
-                let failure = ResourceFailure::not_found(WRONG_RESOURCE);
-                (failed(&requested, failure), Keep::For(retry))
-            }
-            (Found::Failed(failure), Keep::WhileSubscribed) if !failure.is_not_found() => {
-                (failed(&requested, failure), Keep::For(retry))
-            }
-            (Found::Failed(failure), keep) => (failed(&requested, failure), keep),
-            (Found::Absent, keep) => (None, keep),
-        };
-        let timer = match hold {
-            Keep::WhileSubscribed => None,
-            Keep::For(time) => Some(self.now.saturating_add(time)),
-        };
-        self.set_timer(ticket, timer);
-        if let Some(entry) = self.entry(ticket) {
-            entry.stage = Stage::Known;
-            entry.kept = resolution.keep != Keep::WhileSubscribed;
-        }
-        self.show(ticket, shown)
     }
 
     /// Removes an entry from the queue and cancels its timer.
@@ -502,7 +388,7 @@ impl<K: GroupKey> Names<K> {
 
     fn forget(&mut self, ticket: Ticket) -> Vec<Key> {
         self.leave(ticket);
-        let changed = self.show(ticket, None);
+        let changed = self.remove_result(ticket);
         self.idle.remove(ticket);
         let begun = self.entry(ticket).is_some_and(|entry| entry.begun);
         self.end(ticket, begun);
@@ -524,38 +410,35 @@ impl<K: GroupKey> Names<K> {
         }
     }
 
-    /// Changes the published entry for a name. Returns the published names that may change.
-    fn show(&mut self, ticket: Ticket, shown: Option<Resource>) -> Vec<Key> {
-        let Some(request) = self.tickets.get(&ticket) else {
+    fn remove_result(&mut self, ticket: Ticket) -> Vec<Key> {
+        let Some(requested) = self.tickets.get(&ticket).cloned() else {
             return Vec::new();
         };
-        let url = &request.type_url;
-        let requested = &request.name;
-        let Some(group) = self.groups.get_mut(&request.group) else {
+        self.change_results(&requested.group, |results, effects| {
+            results.remove(&requested.key(), effects);
+        })
+    }
+
+    /// Changes the results of a group, and repeats the lookups that this outdates. Returns the published names that may change.
+    fn change_results(
+        &mut self,
+        group: &K,
+        change: impl FnOnce(&mut Results, &mut Effects),
+    ) -> Vec<Key> {
+        let Some(group) = self.groups.get_mut(group) else {
             return Vec::new();
         };
-        let Some(entry) = group.entries.get_mut(&(url.clone(), requested.clone())) else {
-            return Vec::new();
-        };
-        let former = std::mem::replace(&mut entry.shown, shown);
-        let mut changed = Vec::new();
-        if let Some(former) = former {
-            let place = (url.clone(), former.name().clone());
-            if let Some(requested_names) = group.placed.get_mut(&place) {
-                requested_names.remove(requested);
-                if requested_names.is_empty() {
-                    group.placed.remove(&place);
-                }
-            }
-            changed.push(place);
+        let mut effects = Effects::default();
+        change(&mut group.results, &mut effects);
+        for ticket in group.tickets_of(&effects.outdated) {
+            effects.changed.extend(self.mark_outdated(ticket));
         }
-        if let Some(shown) = &entry.shown {
-            let place = (url.clone(), shown.name().clone());
-            let requested_names = group.placed.entry(place.clone()).or_default();
-            requested_names.insert(requested.clone());
-            changed.push(place);
-        }
-        changed
+        effects.changed
+    }
+
+    fn placeholder(&self, requested: &RequestedName<K>) -> Option<&Resource> {
+        let group = self.groups.get(&requested.group)?;
+        group.results.placeholder(&requested.key())
     }
 
     fn set_timer(&mut self, ticket: Ticket, at: Option<Duration>) {
@@ -576,18 +459,7 @@ impl<K: GroupKey> Names<K> {
     fn entry(&mut self, ticket: Ticket) -> Option<&mut Entry> {
         let requested = self.tickets.get(&ticket)?;
         let group = self.groups.get_mut(&requested.group)?;
-        let key = (requested.type_url.clone(), requested.name.clone());
+        let key = requested.key();
         group.entries.get_mut(&key)
     }
-}
-
-fn is_answer<K>(requested: &RequestedName<K>, resource: &Resource) -> bool {
-    let name = &requested.name;
-    *resource.type_url() == requested.type_url
-        && (resource.name() == name || resource.aliases().contains(name))
-}
-
-fn failed<K>(requested: &RequestedName<K>, failure: ResourceFailure) -> Option<Resource> {
-    let (url, name) = (requested.type_url.clone(), requested.name.clone());
-    Resource::failed(url, name, failure).ok()
 }

@@ -182,19 +182,21 @@ impl<K: GroupKey> Store<K> {
     /// Marks the selected names as outdated. `is_selected` is the user's code, so it runs without the lock.
     pub(super) fn resolve_again(&self, is_selected: &mut dyn FnMut(&RequestedName<K>) -> bool) {
         // A name that is requested from here on is resolved after the change in any case.
-        let end = Bound::Included(self.state().names.newest_ticket());
+        let end = Bound::Included(self.state().names.begin_change());
         let mut start = Bound::Unbounded;
         loop {
             let state = self.state();
             let names = state.names.requested((start, end));
-            let mut names: Vec<_> = names.take(LOCKED_NAMES).collect();
+            let names: Vec<_> = names.take(LOCKED_NAMES).collect();
             drop(state);
             let Some((last, _)) = names.last() else {
                 return;
             };
             start = Bound::Excluded(*last);
-            names.retain(|(_, requested)| is_selected(requested));
-            for (ticket, requested) in names {
+            for (ticket, selectors) in names {
+                let Some(requested) = selectors.iter().find(|name| is_selected(name)) else {
+                    continue;
+                };
                 let changed = self.state().names.mark_outdated(ticket);
                 self.publish(&requested.group, &changed);
             }
@@ -344,9 +346,11 @@ impl<K: GroupKey> Store<K> {
                 return None;
             }
             let base = self.target(&state, group)?;
-            for (url, name) in keys {
+            for key in keys {
+                let (url, name) = key;
                 // The pending entry of an alias must not be removed before its resource is added.
-                let aliased = state.names.aliased(group, url, name);
+                let held = state.names.held_by(group, key).iter();
+                let aliased = held.filter(|held| *held != name);
                 for name in iter::once(name).chain(aliased) {
                     if matches!(base.lookup(url, name), Lookup::Absent) {
                         builder.remove(url, name);

@@ -18,7 +18,7 @@ fn name_of(shown: &str) -> &str {
 
 impl Bed {
     /// Answers resolutions until none is left, and returns their number.
-    fn answer_all(&self, now: Duration, answer: impl Fn(&str) -> Resolution) -> usize {
+    pub(super) fn answer_all(&self, now: Duration, answer: impl Fn(&str) -> Resolution) -> usize {
         let mut answered = 0;
         loop {
             let (resolve, ..) = self.steps(now);
@@ -160,6 +160,26 @@ fn outdated_names_exceed_no_limit_and_leave_room_for_a_new_name() {
     }
     for number in 0..100 {
         assert_eq!(stream.sees(&format!("n{number}")), "2", "n{number}");
+    }
+}
+
+#[test]
+fn retries_and_expiries_use_half_of_the_slots_and_the_groups_take_turns() {
+    let failed = Resolution::failed(ResourceFailure::unavailable("down"));
+    let expiring = Resolution::absent().keep(Keep::For(SECOND * 10));
+    for result in [failed, expiring] {
+        let bed = bed(OnDemandLimits::default().with_at_once(4));
+        let mut large = bed.open("x");
+        let mut small = bed.open("y");
+        large.subscribe(&["a", "b", "c", "d", "e"]);
+        small.subscribe(&["a"]);
+        bed.answer_all(SECOND, |_| result.clone());
+        let (running, ..) = bed.steps(SECOND * 11);
+        let mut names: Vec<_> = running.iter().map(|(_, name)| name.as_str()).collect();
+        names.sort_unstable();
+        assert_eq!(names, ["x a", "y a"]);
+        large.subscribe(&["new"]);
+        assert_eq!(bed.steps(SECOND * 11).0[0].1, "x new");
     }
 }
 

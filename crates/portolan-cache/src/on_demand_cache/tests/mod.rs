@@ -1,4 +1,5 @@
 mod again;
+mod aliases;
 mod failures;
 mod stress;
 
@@ -202,7 +203,7 @@ fn c232_the_result_for_a_name_can_change_while_a_client_is_subscribed() {
 }
 
 #[test]
-fn b36_a_name_that_is_not_resolved_in_time_is_reported_as_missing_and_retried() {
+fn b36_a_name_that_is_not_resolved_in_time_is_unavailable_and_retried() {
     let bed = bed(OnDemandLimits::default());
     let mut a = bed.open("x");
     a.subscribe(&["od"]);
@@ -210,10 +211,10 @@ fn b36_a_name_that_is_not_resolved_in_time_is_reported_as_missing_and_retried() 
     assert_eq!(bed.resolutions.deadline(), Some(SECOND * 5));
     assert!(bed.steps(SECOND * 4).1.is_empty());
     assert_eq!(bed.steps(SECOND * 5).1, [ticket]);
-    assert_eq!(a.sees("od"), "NOT_FOUND");
+    assert_eq!(a.sees("od"), "UNAVAILABLE");
     bed.resolutions
         .answer(ticket, Resolution::found(cluster("od", b"1")), SECOND * 5);
-    assert_eq!(a.sees("od"), "NOT_FOUND", "the resolution was cancelled");
+    assert_eq!(a.sees("od"), "UNAVAILABLE", "the resolution was cancelled");
     assert_eq!(bed.resolve_one(SECOND * 15), ticket);
     bed.resolutions
         .answer(ticket, Resolution::found(cluster("od", b"1")), SECOND * 15);
@@ -227,11 +228,14 @@ fn the_numbers_of_running_and_waiting_resolutions_are_limited() {
     let bed = bed(limits);
     let mut a = bed.open("x");
     a.subscribe(&["a", "b", "c", "d"]);
-    assert_eq!((a.sees("c"), a.sees("d")), ("?".into(), "NOT_FOUND".into()));
+    assert_eq!(
+        (a.sees("c"), a.sees("d")),
+        ("?".into(), "UNAVAILABLE".into())
+    );
     let (resolve, ..) = bed.steps(SECOND);
     assert_eq!(resolve.len(), 2);
     bed.resolutions.fail(resolve[0].0, SECOND);
-    assert_eq!(a.sees("a"), "NOT_FOUND");
+    assert_eq!(a.sees("a"), "UNAVAILABLE");
     let third = bed.resolve_one(SECOND);
     a.unsubscribe(&["a", "b", "c"]);
     bed.resolutions.answer(third, Resolution::absent(), SECOND);
@@ -245,7 +249,7 @@ fn a_group_leaves_resolutions_for_others() {
     let (mut greedy, mut modest) = (bed.open("x"), bed.open("y"));
     greedy.subscribe(&["a", "b", "c", "d", "e", "f", "g", "h"]);
     modest.subscribe(&["od"]);
-    assert_eq!(greedy.sees("e"), "NOT_FOUND");
+    assert_eq!(greedy.sees("e"), "UNAVAILABLE");
     assert_eq!(modest.sees("od"), "?");
     let (resolve, ..) = bed.steps(SECOND);
     let names: Vec<_> = resolve.iter().map(|(_, name)| name.as_str()).collect();
@@ -451,7 +455,7 @@ fn c236_a_resolution_without_a_subscription_is_dropped_and_panics_are_caught() {
     drive();
     assert_eq!(
         (a.sees("good"), a.sees("panics"), a.sees("hangs")),
-        ("1".into(), "NOT_FOUND".into(), "?".into())
+        ("1".into(), "UNAVAILABLE".into(), "?".into())
     );
     a.unsubscribe(&["hangs"]);
     drive();
@@ -462,7 +466,7 @@ fn c236_a_resolution_without_a_subscription_is_dropped_and_panics_are_caught() {
     drive();
     clock.0.store(4, Ordering::Relaxed);
     drive();
-    assert_eq!(a.sees("hangs"), "NOT_FOUND");
+    assert_eq!(a.sees("hangs"), "UNAVAILABLE");
     assert_eq!(*lock(&log), ["dropped hangs"]);
     drop(a);
     drive();

@@ -268,8 +268,7 @@ fn expected(writer: &OnDemandCacheWriter<String>, group: &str, name: &str) -> &'
         .unwrap_or_else(Snapshot::empty);
     match name {
         "absent" => "-",
-        "failed" => "UNAVAILABLE",
-        "panics" | "hangs" => "NOT_FOUND",
+        "failed" | "panics" | "hangs" => "UNAVAILABLE",
         "revised" => "last",
         "moved" if base.lookup(&CLUSTER, name).present().is_some() => "base",
         _ => "resolved",

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use super::{GROUP, Stage, promptly, soon};
 
-/// When a name is answered although it is not resolved yet.
+/// The time after which a lookup fails.
 const DEADLINE: Duration = Duration::from_millis(500);
 
 /// How long a late resolution takes.
@@ -66,9 +66,14 @@ pub(super) async fn check<K: OnDemand>(
     }
     // Only one request for each: Envoy does not request a missing cluster again, so later requests wait until their
     // timeout.
-    for name in ["absent", "failed", "broken", "hangs"] {
+    for name in ["absent", "failed"] {
         promptly(name, K::gets(&envoy, name, K::MISSING)).await?;
     }
+    // These names are unavailable, so a request for a cluster ends by Envoy's timeout.
+    tokio::try_join!(
+        K::gets(&envoy, "broken", K::MISSING),
+        K::gets(&envoy, "hangs", K::MISSING)
+    )?;
     registry.expect_each_once()?;
 
     // A missing resource is created, and an existing one is removed.
