@@ -8,6 +8,7 @@
 //! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`; the search for the invalid one: `suspects` |
 //! | ACKs that prove nothing | `false_acks`, `remembered_nack`; across servers: `nack_marks` |
 //! | the versions that a reconnecting client is trusted with | `reconnect`, `expected_reports` |
+//! | the resources that it keeps during lookups | `undecided` |
 
 mod config_source_resends;
 mod delivered;
@@ -30,6 +31,7 @@ mod substitutes;
 mod suspects;
 mod ttl;
 mod type_state;
+mod undecided;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

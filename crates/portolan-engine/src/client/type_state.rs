@@ -29,6 +29,8 @@ pub(crate) struct TypeState {
     pub(crate) may_lose_claims: bool,
     /// Whether the client has subscribed to a name since the last load, so that the turn's snapshot lacks its lookup.
     pub(crate) has_new_names: bool,
+    /// Whether the source looks up the subscribed names, and repeats the lookups that fail.
+    pub(crate) has_lookups: bool,
     /// The names in the last [`Event::AwaitsPending`].
     awaited: Vec<Name>,
 }
@@ -48,6 +50,7 @@ impl TypeState {
             is_resumed: false,
             may_lose_claims: false,
             has_new_names: false,
+            has_lookups: false,
             awaited: Vec::new(),
         }
     }
@@ -172,14 +175,6 @@ impl TypeState {
         self.awaited.clone_from(&names);
         let type_url = self.url().clone();
         Some(Event::AwaitsPending { type_url, names })
-    }
-
-    /// Whether a reply would delete resources that the client has from an earlier stream, because their lookup has not ended.
-    pub(crate) fn would_delete_pending(&self, set: &ResourceSet) -> bool {
-        let names = self.subscription.names();
-        self.is_full_state()
-            && self.replies.resumes()
-            && set.pending().any(|name| names.contains(name))
     }
 }
 

@@ -39,7 +39,15 @@ impl TypeState {
             if self.is_full_state() {
                 self.delivered.replace(set);
             } else {
-                self.delivered.update(set);
+                let removed = payload.map_or(&[][..], |payload| &payload.removed);
+                let mut kept_claims = self.undecided_claims(set);
+                kept_claims.retain(|name| removed.binary_search(name).is_err());
+                self.delivered.update(set, &kept_claims);
+                if self.has_lookups {
+                    for name in removed.iter().filter(|name| set.is_pending(name)) {
+                        self.delivered.remove(name);
+                    }
+                }
             }
         } else if let Some(payload) = payload {
             // An error that is also reported as removed counts as the error.

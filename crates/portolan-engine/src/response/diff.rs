@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_core::{Diff, MissingName, Name, Resource, ResourceSet, Selection};
+use portolan_core::{Diff, Name, Resource, ResourceSet, Selection};
 
 use crate::client::{ResponseNames, TypeState};
 use crate::subscription::Subscription;
@@ -55,7 +55,16 @@ impl Changes {
         let has_new_pending =
             set.has_pending() && diff.removals().iter().any(|name| set.is_pending(name));
         let has_exceptions = delivered.exceptions().next().is_some();
-        if !has_exceptions && !has_new_pending && covers_all(subscription, &diff) {
+        let has_recovered_alias = set.has_aliases()
+            && diff
+                .removals()
+                .iter()
+                .any(|name| is_recovered_alias(state, set, name));
+        if !has_exceptions
+            && !has_new_pending
+            && !has_recovered_alias
+            && covers_all(subscription, &diff)
+        {
             return Self::Shared(diff);
         }
         let differing = diff.upserts().len() + diff.removals().len();
@@ -132,6 +141,15 @@ fn covers_all(subscription: &Subscription, diff: &Diff) -> bool {
         && removals.all(|name| subscription.names_name(name))
 }
 
+/// Whether the retry of a failed lookup has found the name as an alias. The set no longer has the error, but a removal would report
+/// that the alias does not exist. Envoy ignores the removal of an alias, and needs that of a former virtual host with this name.
+fn is_recovered_alias(state: &TypeState, set: &ResourceSet, name: &Name) -> bool {
+    state.has_lookups
+        && !state.is_virtual_hosts()
+        && state.delivered.holds_error(name)
+        && state.subscription.resolve(set, name).next().is_some()
+}
+
 struct OwnChanges<'a> {
     state: &'a TypeState,
     set: &'a ResourceSet,
@@ -201,8 +219,9 @@ impl<'a> OwnChanges<'a> {
                 }
             }
             // The client keeps what it has until the lookup ends.
-            None if self.set.is_pending(name) => {}
-            None if self.is_claimed_alias(name) => {}
+            None if self.set.is_pending(name) && !self.state.has_lost_alias(name, self.set) => {}
+            None if self.is_claimed_alias(name)
+                || is_recovered_alias(self.state, self.set, name) => {}
             None => {
                 if delivered.holds_name(name, subscription) || self.is_removed_claim(name) {
                     self.removals.push(name.clone());
@@ -224,15 +243,28 @@ impl<'a> OwnChanges<'a> {
     /// Whether the client claimed a removed resource without being subscribed to its name: it may be subscribed to an alias. The
     /// removal is reported only if the type has aliases.
     fn is_removed_claim(&self, name: &Name) -> bool {
-        let missing_name = self.state.resource_type.missing_name();
-        let has_aliases = missing_name == MissingName::EmptyResource || self.set.has_aliases();
+        let has_aliases = self.state.is_virtual_hosts() || self.set.has_aliases();
         has_aliases
             && !self.set.contains(name)
             && self.state.delivered.claims(name)
             && !self.state.subscription.covers_name(name)
     }
 
-    fn finish(self) -> Changes {
+    /// Leaves out the removals of claimed resources that a lookup may still find.
+    fn keep_undecided_claims(&mut self) {
+        // Envoy NACKs a virtual host that takes a domain from one that stays.
+        let may_move_domain =
+            self.state.is_virtual_hosts() && self.upserts.iter().any(Resource::is_resource);
+        if self.removals.is_empty() || may_move_domain {
+            return;
+        }
+        let undecided = self.state.undecided_claims(self.set);
+        self.removals
+            .retain(|name| undecided.binary_search(name).is_err());
+    }
+
+    fn finish(mut self) -> Changes {
+        self.keep_undecided_claims();
         Changes::Own {
             upserts: self.upserts,
             removals: self.removals,

@@ -12,8 +12,9 @@ const MAX_EXAMPLES: usize = 8;
 
 impl Client {
     /// Notes that a turn loads a publication, which has a result or a pending entry for each name so far.
-    pub(super) fn note_load(&mut self) {
+    pub(super) fn note_load(&mut self, view: &dyn View) {
         for state in &mut self.types {
+            state.has_lookups |= state.has_new_names && view.looks_up(state.url());
             state.has_new_names = false;
         }
     }

@@ -163,7 +163,7 @@ impl Turn {
         view: &dyn View,
         publication: Publication,
     ) -> Self {
-        client.note_load();
+        client.note_load(view);
         planner.note_publication(&publication);
         Self {
             snapshot: permit(client, planner, publication.snapshot(), view, now),
@@ -360,7 +360,7 @@ impl Turn {
         if is_current || !state.is_supported() {
             return None;
         }
-        if state.would_delete_pending(&set) {
+        if state.would_delete_undecided(&set) {
             self.is_complete = false;
             return None;
         }

@@ -14,6 +14,8 @@ pub(super) enum Exception {
     SentWithIdentifiers(Box<(Identity, Vec<Name>)>),
     /// The error that it does not exist.
     NotFound(Identity),
+    /// Another error.
+    Failed(Identity),
     /// The version that the client named in `initial_resource_versions`.
     Claimed(Version),
 }
@@ -23,6 +25,9 @@ impl Exception {
         let identity = entry.identity();
         if is_not_found(entry) {
             return Self::NotFound(identity);
+        }
+        if entry.failure().is_some() {
+            return Self::Failed(identity);
         }
         let others: Vec<_> = entry.other_identifiers().cloned().collect();
         if others.is_empty() {
@@ -42,7 +47,9 @@ impl Exception {
     /// Whether the client has this version of the resource.
     pub(super) fn is(&self, resource: &Resource) -> bool {
         match self {
-            Self::Sent(identity) | Self::NotFound(identity) => *identity == resource.identity(),
+            Self::Sent(identity) | Self::Failed(identity) | Self::NotFound(identity) => {
+                *identity == resource.identity()
+            }
             Self::SentWithIdentifiers(sent) => sent.0 == resource.identity(),
             Self::Claimed(version) => version == resource.version(),
             Self::Nothing => false,
@@ -60,7 +67,7 @@ impl Exception {
             _ if !now.is_by_identifier() => false,
             Self::SentWithIdentifiers(sent) => sent.1.iter().any(|other| is_named(other)),
             Self::Claimed(_) => name.glob().is_some_and(|glob| is_named(&glob)),
-            Self::Sent(_) | Self::NotFound(_) | Self::Nothing => false,
+            Self::Sent(_) | Self::Failed(_) | Self::NotFound(_) | Self::Nothing => false,
         };
         is_named(name) || by_other()
     }

@@ -193,9 +193,10 @@ impl Delivered {
         };
     }
 
-    /// The client was sent everything of `set` that it subscribes to. It keeps resources that are pending in `set`.
-    pub(crate) fn update(&mut self, set: &ResourceSet) {
-        let kept = set.pending().filter_map(|name| {
+    /// The client was sent everything of `set` that it subscribes to. It keeps resources that are pending in `set`, and
+    /// `kept_claims`.
+    pub(crate) fn update(&mut self, set: &ResourceSet, kept_claims: &[Name]) {
+        let kept = set.pending().chain(kept_claims).filter_map(|name| {
             let exception = match self.get(name) {
                 Entry::Exception(exception) => exception.into_owned(),
                 Entry::Base(resource) => Exception::sent(resource),
@@ -229,7 +230,10 @@ impl Delivered {
                 self.claimed_bytes += name.len() + version.as_str().len();
             }
             Exception::SentWithIdentifiers(_) => self.has_identifiers = true,
-            Exception::Sent(_) | Exception::NotFound(_) | Exception::Nothing => {}
+            Exception::Sent(_)
+            | Exception::Failed(_)
+            | Exception::NotFound(_)
+            | Exception::Nothing => {}
         }
         self.exceptions.insert(name, exception);
     }
@@ -352,6 +356,17 @@ impl Delivered {
         match self.get(name) {
             Entry::Base(base) => Some(base.version()),
             _ => None,
+        }
+    }
+
+    /// Whether the last entry that the client was sent for the name is an error.
+    pub(crate) fn holds_error(&self, name: &Name) -> bool {
+        match self.get(name) {
+            Entry::Exception(exception) => {
+                matches!(*exception, Exception::Failed(_) | Exception::NotFound(_))
+            }
+            Entry::Base(base) => base.failure().is_some(),
+            Entry::Unknown => false,
         }
     }
 

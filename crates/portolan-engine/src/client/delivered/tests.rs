@@ -157,7 +157,7 @@ fn ending_a_wildcard_keeps_resources_that_are_subscribed_by_any_identifier() {
 fn a_client_keeps_resources_whose_name_is_pending() {
     let linked = build(resource("n", &["x"]));
     for mut delivered in delivered(&linked) {
-        delivered.update(&set(&[Resource::pending(ROUTE, "n")]));
+        delivered.update(&set(&[Resource::pending(ROUTE, "n")]), &[]);
         let by_name = subscribed(Variant::Delta, &["n"]);
         assert!(delivered.holds(&linked, &by_name));
         let by_alias = subscribed(Variant::Delta, &["x"]);
@@ -170,7 +170,7 @@ fn a_client_keeps_resources_whose_name_is_pending() {
     }
     let claimed = [("n", "12"), ("gone", "3")];
     let mut delivered = Delivered::claimed(claimed.into_iter().map(|(n, v)| (n.into(), v.into())));
-    delivered.update(&set(&[Resource::pending(ROUTE, "n")]));
+    delivered.update(&set(&[Resource::pending(ROUTE, "n")]), &[]);
     assert!(delivered.claims(&"n".into()) && !delivered.claims(&"gone".into()));
     assert_eq!(delivered.claimed_bytes(), 3);
 }

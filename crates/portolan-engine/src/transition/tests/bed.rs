@@ -285,7 +285,7 @@ impl Bed {
                 continue;
             };
             let names: BTreeSet<_> = state.delivered.diff_to(set).names().cloned().collect();
-            state.delivered.update(set);
+            state.delivered.update(set, &[]);
             if !names.is_empty() {
                 self.sent += 1;
                 state.newest = Some(Nonce::new(self.sent));
