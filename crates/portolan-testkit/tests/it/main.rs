@@ -14,6 +14,7 @@ mod invalid_resources;
 mod late_nacks;
 mod leases;
 mod limits;
+mod lookups;
 mod model;
 mod nack_reader;
 mod nack_retry;
