@@ -149,6 +149,7 @@ impl Restarts {
     }
 
     async fn restart(&mut self, site: usize) {
+        let history = self.history(site);
         // A client keeps its last replica alive, and with it the file.
         self.replace_replica(site, Replica::start(Steering::builder()));
         self.pass(1).await;
@@ -160,6 +161,12 @@ impl Restarts {
             "replica {site} restarts; with an empty disk: {loses_disk}"
         ));
         self.replace_replica(site, self.new_replica(site));
+        if !loses_disk && self.history(site) != history {
+            let details = format!("{history:?} became {:?}", self.history(site));
+            self.watch
+                .judge
+                .fault("a restart changed the history", details);
+        }
         if self.random.u8(..3) == 0 {
             self.pass(2).await;
             if self.random.bool() {
@@ -309,6 +316,14 @@ impl Restarts {
             steering = steering.with_stored_secrets();
         }
         Replica::start(steering)
+    }
+
+    fn history(&self, site: usize) -> Vec<ConfigId> {
+        let configs = self
+            .status(site)
+            .into_iter()
+            .flat_map(|status| status.history);
+        configs.map(|config| config.id).collect()
     }
 
     fn status(&self, site: usize) -> Option<GroupStatus> {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_steering::{ConfigId, GroupStatus};
+use portolan_steering::{ConfigId, GroupStatus, HoldCause};
 
 use super::clients::Client;
 use super::source::{Revisions, Source};
@@ -39,6 +39,15 @@ impl Watch {
         let tick = self.judge.tick;
         let mut has_rollout = false;
         for status in statuses.iter().flatten() {
+            // The stores work in these histories, so only a configuration that they have lost can cause this hold.
+            if let Some(hold) = status
+                .holds
+                .iter()
+                .find(|hold| hold.cause == HoldCause::StoreFailed)
+            {
+                self.judge
+                    .fault("a store lost a configuration", hold.reason.clone());
+            }
             self.served.insert(status.served);
             self.in_use.insert(status.served, tick);
             if let Some(rollout) = &status.rollout {
