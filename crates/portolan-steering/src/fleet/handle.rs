@@ -142,10 +142,13 @@ impl Fleet {
     pub(crate) async fn first_read(&self) -> Result<(), StoreError> {
         let mut views = self.view.subscribe();
         let view = views.wait_for(|view| view.read != FirstRead::Pending).await;
-        match &view.map_err(StoreError::new)?.read {
-            FirstRead::Failed(reason) => Err(StoreError::new(reason.clone())),
-            FirstRead::Pending | FirstRead::Done => Ok(()),
-        }
+        let first_reason = match &view.map_err(StoreError::new)?.read {
+            FirstRead::Failed(reason) => reason.clone(),
+            FirstRead::Pending | FirstRead::Done => return Ok(()),
+        };
+        // The cause can change during an outage, as when a store comes up and then denies the password.
+        let reason = self.outage().map_or(first_reason, |outage| outage.reason);
+        Err(StoreError::new(reason))
     }
 
     pub(crate) fn outage(&self) -> Option<Outage> {
