@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -64,8 +64,8 @@ pub(crate) fn certified_key(
     cert: &Path,
     key: &Path,
 ) -> Result<CertifiedKey, String> {
-    let private = PrivateKeyDer::from_pem_file(key)
-        .map_err(|error| format!("{key_flag} {}: {error}", key.display()))?;
+    let private =
+        PrivateKeyDer::from_pem_file(key).map_err(|error| pem_problem(key_flag, key, &error))?;
     CertifiedKey::from_der(certificates(cert_flag, cert)?, private, &default_provider())
         .map_err(|error| format!("{cert_flag} and {key_flag}: {error}"))
 }
@@ -77,6 +77,20 @@ fn certificates(flag: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>,
             "{flag} {}: the file has no certificate",
             file.display()
         )),
-        all => all.map_err(|error| format!("{flag} {}: {error}", file.display())),
+        all => all.map_err(|error| pem_problem(flag, file, &error)),
+    }
+}
+
+fn pem_problem(flag: &str, file: &Path, error: &pem::Error) -> String {
+    let file = file.display();
+    // The library prints these two with lists of bytes, and a key without line breaks would be among them.
+    match error {
+        pem::Error::MissingSectionEnd { .. } => {
+            format!("{flag} {file}: the file is incomplete, it lacks the line -----END")
+        }
+        pem::Error::IllegalSectionStart { .. } => {
+            format!("{flag} {file}: the line -----BEGIN is invalid")
+        }
+        _ => format!("{flag} {file}: {error}"),
     }
 }

@@ -74,6 +74,10 @@ impl Credentials {
             && !is_stream(&login.file)
         {
             match read_password(&login.file) {
+                Ok(password) if password.is_empty() && !login.password.is_empty() => {
+                    let file = login.file.display();
+                    problems.push(format!("--etcd-password-file {file}: the file is empty"));
+                }
                 Ok(password) => login.password = password,
                 Err(problem) => problems.push(problem),
             }
@@ -154,4 +158,30 @@ fn read_password(file: &Path) -> Result<String, String> {
 
 fn read(flag: &str, file: &Path) -> Result<String, String> {
     fs::read_to_string(file).map_err(|error| format!("{flag} {}: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_emptied_file_keeps_the_previous_password() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let login = Login {
+            user: "xds".to_owned(),
+            file: file.path().to_owned(),
+            password: "first".to_owned(),
+        };
+        let mut credentials = Credentials {
+            tls: None,
+            login: Some(login),
+            logged: Vec::new(),
+        };
+        for (content, expected, problems) in [("", "first", 1), ("second\n", "second", 0)] {
+            fs::write(&file, content).unwrap();
+            credentials.read_again();
+            assert_eq!(credentials.login.as_ref().unwrap().password, expected);
+            assert_eq!(credentials.logged.len(), problems);
+        }
+    }
 }
