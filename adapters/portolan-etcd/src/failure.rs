@@ -28,7 +28,7 @@ const ADVICE: &[(&str, &str)] = &[
     ),
     (
         "permission denied",
-        "grant the role of the user access to the prefix",
+        "log in as a user whose role has access to the prefix, or grant that access",
     ),
     (
         "database space exceeded",
@@ -214,7 +214,7 @@ fn describe(endpoint: &str, error: &BoxError) -> String {
     let lowercase = cause.to_lowercase();
     if CLOSED.iter().any(|part| lowercase.contains(part)) {
         let advice = if endpoint.starts_with("https://") {
-            "check that the client certificate has not expired, that etcd trusts it, and that etcd uses TLS"
+            "check that a client certificate is given, has not expired and is trusted by etcd, and that etcd uses TLS"
         } else {
             "check that etcd runs, and whether it requires https"
         };

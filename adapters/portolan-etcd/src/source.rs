@@ -12,8 +12,13 @@ use crate::Etcd;
 use crate::key_watch::{KeyWatch, Step, Write};
 use crate::member::Member;
 
-/// The lag up to which a source changes to another member without reporting an outage.
+/// How often a source changes the member after a successful check, before it reports an outage. An election can also fail the first
+/// request on the next member.
+const QUIET_FAILOVERS: usize = 2;
+/// The lag up to which such a change waits for the next member.
 const FAILOVER_LAG: Duration = Duration::from_secs(5);
+/// The wait if the error has already taken most of that time.
+const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(1);
 
 /// The value of each key, without the prefix. Bytes of a key that are not UTF-8 are replaced.
 pub type Entries = BTreeMap<String, Vec<u8>>;
@@ -24,6 +29,12 @@ type Build<M> = dyn Fn(Update) -> Result<M, BoxError> + Send + Sync;
 enum Update {
     Listed(Vec<(String, Vec<u8>)>),
     Changed(Vec<Write>),
+}
+
+/// How often, and until when, a source may change the member without reporting an outage.
+struct Grace {
+    failovers: usize,
+    until: Instant,
 }
 
 /// Builds a model from the keys with a prefix, and again after each change.
@@ -104,12 +115,12 @@ impl<M: Send + 'static> EtcdSource<M> {
         }
     }
 
-    /// Sets `checked` to the time of the last successful check.
+    /// Each successful check renews `grace`.
     async fn follow(
         &self,
         member: Member,
         feed: &mut Feed<M>,
-        checked: &mut Option<Instant>,
+        grace: &mut Grace,
     ) -> Result<Infallible, BoxError> {
         let (listed, mut watch) = KeyWatch::start(member, &self.prefix).await?;
         self.deliver(Update::Listed(listed), feed).await;
@@ -117,7 +128,12 @@ impl<M: Send + 'static> EtcdSource<M> {
             feed.confirm_until(watch.confirmed());
             match watch.next().await? {
                 Step::Changed(writes) => self.deliver(Update::Changed(writes), feed).await,
-                Step::Confirmed => *checked = Some(watch.confirmed()),
+                Step::Confirmed => {
+                    *grace = Grace {
+                        failovers: QUIET_FAILOVERS,
+                        until: watch.confirmed() + FAILOVER_LAG,
+                    }
+                }
             }
         }
     }
@@ -132,20 +148,21 @@ impl<M: Send + 'static> ModelSource for EtcdSource<M> {
     type Model = M;
 
     async fn watch(&mut self, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
+        // Before the first check, an error may last. The caller reports it, and pauses before the next try.
+        let mut grace = Grace {
+            failovers: 0,
+            until: Instant::now(),
+        };
         loop {
-            let mut checked = None;
             let follow = self
                 .etcd
-                .on_member(|member| self.follow(member, feed, &mut checked));
+                .on_member(|member| self.follow(member, feed, &mut grace));
             let Err(failure) = follow.await;
-            // Without a successful check, the error may last. The caller reports it, and pauses before the next try.
-            let Some(checked) = checked else {
-                return Err(failure.into());
-            };
-            let deadline = checked + FAILOVER_LAG;
-            if !failure.fault.needs_new_connection() || Instant::now() >= deadline {
+            if grace.failovers == 0 || !failure.fault.needs_new_connection() {
                 return Err(failure.into());
             }
+            grace.failovers -= 1;
+            let deadline = grace.until.max(Instant::now() + MIN_FAILOVER_WAIT);
             let reconnected = timeout_at(deadline, self.etcd.member()).await;
             reconnected.unwrap_or(Err(failure))?;
         }
