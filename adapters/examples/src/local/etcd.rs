@@ -4,7 +4,9 @@ use std::time::Duration;
 use etcd_client::Client;
 use portolan::translator::BoxError;
 use tempfile::TempDir;
-use tokio::process::Child;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::{free_ports, retry, spawn};
@@ -83,6 +85,33 @@ impl EtcdCluster {
             .replace(member, None)
             .ok_or("the member does not run")?;
         Ok(process.kill().await?)
+    }
+
+    /// Stops a member with `SIGSTOP`. Its connections stay open.
+    pub async fn freeze(&self, member: usize) -> Result<(), BoxError> {
+        let process = self.replace(member, None);
+        let id = process.as_ref().and_then(Child::id);
+        self.replace(member, process);
+        let command = format!("kill -STOP {}", id.ok_or("the member does not run")?);
+        let status = Command::new("sh").args(["-c", &command]).status().await?;
+        if !status.success() {
+            return Err(format!("{command}: {status}").into());
+        }
+        Ok(())
+    }
+
+    /// How many calls of a gRPC method the first member has received since its start.
+    pub async fn calls(&self, method: &str) -> Result<u64, BoxError> {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.ports[0])).await?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
+        let mut metrics = String::new();
+        stream.read_to_string(&mut metrics).await?;
+        let name = format!("grpc_server_started_total{{grpc_method=\"{method}\"");
+        let line = metrics.lines().find(|line| line.starts_with(&name));
+        let (_, count) = line
+            .and_then(|line| line.rsplit_once(' '))
+            .ok_or("etcd has no such method")?;
+        Ok(count.parse()?)
     }
 
     fn replace(&self, member: usize, process: Option<Child>) -> Option<Child> {

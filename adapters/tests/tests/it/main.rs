@@ -5,6 +5,7 @@
 mod credentials;
 mod decisions;
 mod etcd;
+mod failover;
 mod gateway;
 mod kubernetes;
 mod manifests;

@@ -89,6 +89,10 @@ async fn a_user_with_a_client_certificate_needs_only_its_prefix() {
         let replica = Replica::with_etcd(&files, &etcd, &flags).await;
         if expected != "Done" {
             assert_eq!(replica.shows(&["status"], expected), 1);
+            if password == "wrong" {
+                fs::write(files.path("password"), "secret").unwrap();
+                assert_eq!(replica.shows(&["status"], "OK"), 0);
+            }
             continue;
         }
         let other = Replica::with_etcd(&files, &etcd, &flags).await;
@@ -97,4 +101,43 @@ async fn a_user_with_a_client_certificate_needs_only_its_prefix() {
         expect(&replica.url, &["rollback", "edge", "--yes"], "", 0, "");
         other.shows(&["status"], "A rollback is in effect");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs etcd"]
+async fn replaced_certificates_need_no_restart_and_invalid_files_are_ignored() {
+    let backend = Backend::start("api").await.unwrap();
+    let files = Files::new(backend.address());
+    let authority = Authority::default();
+    let [server_cert, server_key] = authority.issue_files("127.0.0.1");
+    let tls = [
+        format!("--cert-file={server_cert}"),
+        format!("--key-file={server_key}"),
+        format!("--trusted-ca-file={}", authority.file()),
+        "--client-cert-auth".to_owned(),
+    ];
+    let mut etcd = Etcd::start("https", &tls).await;
+    let stranger = Authority::default();
+    let ca = stranger.file();
+    let [cert, key] = stranger.issue_files("xds");
+    let flags: [&str; 3] = [
+        &format!("--etcd-ca={ca}"),
+        &format!("--etcd-cert={cert}"),
+        &format!("--etcd-key={key}"),
+    ];
+    let replica = Replica::with_etcd(&files, &etcd, &flags).await;
+    replica.shows(&["status"], "check the CA file");
+    fs::write(&ca, authority.pem()).unwrap();
+    replica.shows(&["status"], "client certificate");
+    let renewed = authority.issue(&["xds"]);
+    fs::write(&cert, renewed.chain()).unwrap();
+    fs::write(&key, renewed.key()).unwrap();
+    assert_eq!(replica.shows(&["status"], "OK"), 0);
+
+    fs::remove_file(&ca).unwrap();
+    fs::write(&key, "half a key").unwrap();
+    etcd.kill();
+    replica.shows(&["status"], "Connection refused");
+    etcd.restart();
+    assert_eq!(replica.shows(&["status"], "OK"), 0);
 }
