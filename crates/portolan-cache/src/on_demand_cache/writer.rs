@@ -43,8 +43,8 @@ impl<K: GroupKey> OnDemandCacheWriter<K> {
     /// Returns `false` if the cache has neither a subscription nor a result for the name. The name is then resolved when a client
     /// requests it.
     ///
-    /// A running lookup of the name is cancelled, and a time limit of the previous result continues. The requested aliases of a
-    /// deleted resource are looked up again, so update the resolver's source first.
+    /// A running lookup of the name is cancelled, and a time limit of the previous result continues. The cache looks up the requested
+    /// aliases that the resource loses, so update the resolver's source first. To move an alias without a gap, revise the alias first.
     pub fn revise(&self, requested: &RequestedName<K>, resolution: Resolution) -> bool {
         self.store.revise(requested, resolution)
     }

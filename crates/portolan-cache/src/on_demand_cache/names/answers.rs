@@ -76,7 +76,7 @@ impl<K: GroupKey> Names<K> {
                 if resource.is_resource() && is_answer(requested, &resource) =>
             {
                 changed.extend(self.change_results(&requested.group, |results, effects| {
-                    results.update(resource.without_wildcard(), moment, effects);
+                    results.revise(resource.without_wildcard(), moment, effects);
                 }));
             }
             Found::Resource(_) => {}

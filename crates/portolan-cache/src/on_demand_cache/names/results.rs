@@ -177,8 +177,20 @@ impl Results {
         }
     }
 
+    /// Stores a version that the user has set. A dropped alias is looked up again, because another resource may have taken it.
+    /// Lookups do not cause that, or contradicting answers for two aliases would repeat each other without an end.
+    pub(super) fn revise(&mut self, resource: Resource, moment: Moment, effects: &mut Effects) {
+        let names: BTreeSet<_> = iter::once(resource.name())
+            .chain(resource.aliases())
+            .collect();
+        let mut dropped = self.holders(&key_of(&resource));
+        dropped.retain(|(_, holder)| !names.contains(holder));
+        effects.outdated.extend(dropped);
+        self.update(resource, moment, effects);
+    }
+
     /// Replaces the version of a held resource, unless the present one is newer.
-    pub(super) fn update(&mut self, resource: Resource, read_at: Moment, effects: &mut Effects) {
+    fn update(&mut self, resource: Resource, read_at: Moment, effects: &mut Effects) {
         let key = key_of(&resource);
         if let Some(held) = self.resources.get_mut(&key)
             && held.read_at <= read_at

@@ -91,3 +91,11 @@ fn aliases_with_contradicting_results_are_looked_up_once() {
     stream.subscribe(&["a", "b"]);
     assert_eq!(bed.answer_all(SECOND, |name| found("cart", "1", name)), 2);
 }
+
+#[test]
+fn an_alias_that_a_revision_drops_finds_its_new_resource() {
+    let (bed, stream) = resolved(&["alias"]);
+    assert!(revise(&bed, "cart", found("cart", "2", "other")));
+    assert_eq!(bed.answer_all(SECOND, |_| found("till", "1", "alias")), 1);
+    assert_eq!([stream.sees("cart"), stream.sees("till")], ["-", "1"]);
+}
