@@ -12,9 +12,11 @@ use portolan_files::{Printer, visit_free_texts};
 use serde_json::{Map, Value, json};
 
 const MAX_LINES: usize = 6;
-const MAX_VALUE_CHARS: usize = 100;
+const MAX_VALUE_CHARS: usize = 120;
+/// The equal characters before the first difference of two long values.
+const CONTEXT_CHARS: usize = 20;
 
-/// The fields whose texts are names, and no secrets.
+/// The fields whose texts are names or paths, and no secrets.
 const PUBLIC_FIELDS: &[&str] = &[
     "address",
     "address_prefix",
@@ -26,12 +28,15 @@ const PUBLIC_FIELDS: &[&str] = &[
     "collector_cluster",
     "expose_headers",
     "header_name",
+    "host_redirect",
     "host_rewrite_header",
     "host_rewrite_literal",
     "internal_only_headers",
     "issuer",
     "name",
     "operation",
+    "path_redirect",
+    "prefix_rewrite",
     "provider_name",
     "request_headers_to_remove",
     "requirement_name",
@@ -41,6 +46,7 @@ const PUBLIC_FIELDS: &[&str] = &[
     "service_name",
     "sni",
     "stat_prefix",
+    "substitution",
     "upgrade_type",
 ];
 
@@ -63,7 +69,7 @@ pub(super) fn describe<'m>(
         for field in fields {
             let [before, after] = [field.before, field.after]
                 .map(|side| side.as_ref().map_or_else(|| "unset".to_owned(), show));
-            let [before, after] = [&before, &after].map(|text| abbreviate(text, MAX_VALUE_CHARS));
+            let [before, after] = shortened([&before, &after]);
             lines.push(format!("{filter}{colon}{} {before} → {after}", field.path));
         }
     }
@@ -78,10 +84,30 @@ pub(super) fn describe<'m>(
     lines
 }
 
+/// Cuts long values so that their first difference stays.
+fn shortened(values: [&str; 2]) -> [String; 2] {
+    let pairs = values[0].chars().zip(values[1].chars());
+    let equal = pairs.take_while(|(old, new)| old == new).count();
+    let is_long = values
+        .iter()
+        .any(|text| text.chars().count() > MAX_VALUE_CHARS);
+    let skipped = if is_long {
+        equal.saturating_sub(CONTEXT_CHARS)
+    } else {
+        0
+    };
+    let mark = if skipped > 0 { "…" } else { "" };
+    values.map(|text| {
+        let rest: String = text.chars().skip(skipped).collect();
+        format!("{mark}{}", abbreviate(&rest, MAX_VALUE_CHARS))
+    })
+}
+
 fn comparable(message: &Any) -> Value {
     let mut json = Printer::new().json(&message.type_url, &message.value);
     visit_free_texts(&mut json, &mut |field, value| {
-        if !PUBLIC_FIELDS.contains(&field) {
+        let has_parameter = value.as_str().is_some_and(|text| text.contains(['?', '=']));
+        if has_parameter || !PUBLIC_FIELDS.contains(&field) {
             let text = value
                 .as_str()
                 .map_or_else(|| value.to_string(), str::to_owned);
@@ -131,7 +157,7 @@ fn name_headers(fields: &mut Map<String, Value>) {
     }
 }
 
-/// With an empty `retry_policy` on the side that has none, the differ lists the fields of the other one.
+/// With an empty `retry_policy` on the side that has none, the differ lists the fields of the other one. Likewise for a list of messages.
 fn add_missing_objects(json: &mut Value, other: &Value) {
     let (Value::Object(fields), Value::Object(others)) = (json, other) else {
         return;
@@ -139,6 +165,8 @@ fn add_missing_objects(json: &mut Value, other: &Value) {
     for (name, other) in others {
         if other.as_object().is_some_and(|inner| !inner.is_empty()) {
             add_missing_objects(fields.entry(name).or_insert_with(|| json!({})), other);
+        } else if other[0].is_object() {
+            fields.entry(name).or_insert_with(|| json!([]));
         }
     }
 }

@@ -162,3 +162,19 @@ fn the_headline_admits_other_clusters_secrets_and_runtime_layers() {
         );
     }
 }
+
+#[test]
+fn a_new_backend_hides_neither_a_rewrite_nor_the_end_of_a_long_value() {
+    let root = gateway("", "");
+    let start = "img-src a.example; ".repeat(10);
+    for (side, action) in [("old", "web"), ("new", "api, prefix_rewrite: /x")] {
+        let header = format!("{{ key: content-security-policy, value: '{start}{side}.example' }}");
+        let route = format!("{action} }}, response_headers_to_add: [{{ header: {header} }}]");
+        edit(&root, &format!("{side}/routes.yaml"), "web }", &route);
+    }
+    let (_, text) = run(&root, "plan old new");
+    assert!(
+        text.contains("prefix_rewrite unset → /x") && text.contains("old.example → …"),
+        "{text}"
+    );
+}

@@ -134,7 +134,7 @@ impl Evaluator {
             }
         }
         if address.is_some() {
-            sockets.extend(compat_sockets);
+            sockets.extend(&compat_sockets);
         }
         let one = |listener, address| {
             ListenerChoice::One(Arrival {
@@ -151,6 +151,12 @@ impl Evaluator {
         if let Some(address) = address {
             let exact = sockets.iter().find(|(_, ip)| *ip == address);
             return match exact.or_else(|| wildcard(address.is_ipv4())) {
+                // The chains of a listener on `::ffff:192.0.2.7` see that address. Those of one on `::` see IPv4.
+                Some(socket @ (at, IpAddr::V4(own)))
+                    if !own.is_unspecified() && compat_sockets.contains(socket) =>
+                {
+                    one(*at, Some(own.to_ipv6_mapped().into()))
+                }
                 Some((at, _)) => one(*at, Some(address)),
                 None => ListenerChoice::Missing,
             };

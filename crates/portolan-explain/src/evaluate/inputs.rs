@@ -13,7 +13,7 @@ pub(crate) struct FilterInputs {
     pub(crate) route_match: Option<u64>,
     /// The digest of the whole route.
     pub(crate) route: Option<u64>,
-    /// The number of routes in the virtual host.
+    /// The number of routes in the virtual host that answer with no error.
     pub(crate) routes_of_host: usize,
     pub(crate) filter_configs: Vec<FilterConfigs>,
     /// The digest of the authority and the path after normalization, and before the route's rewrite.

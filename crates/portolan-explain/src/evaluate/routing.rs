@@ -102,7 +102,7 @@ impl<'a> Way<'a> {
         self.out.virtual_host = named(&host.name);
         if self.detail == Detail::Settings {
             self.out.inputs.add_name(Part::Host, &host.name);
-            self.out.inputs.routes_of_host = host.routes.len();
+            self.out.inputs.routes_of_host = host.serving_routes;
         }
         self.coded_step(StepCode::VirtualHost, &host.name, Some(&host.place));
         if host.config.require_tls() != TlsRequirementType::None && request.scheme != "https" {

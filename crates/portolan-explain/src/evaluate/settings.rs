@@ -20,7 +20,12 @@ pub(super) fn of(routed: &Routed<'_>) -> UnmodelledFields {
 }
 
 fn add_route(settings: &mut UnmodelledFields, mut route: Route) {
-    settings.add("the rewrite or the redirect", &rewrites_of(&route));
+    let name = "the rewrite or the redirect";
+    match &route.action {
+        Some(Action::Route(action)) => settings.add_message(name, &only_rewrites(action)),
+        Some(Action::Redirect(redirect)) => settings.add_message(name, redirect),
+        _ => settings.add_message(name, &RouteAction::default()),
+    }
     let mut of_clusters = Vec::new();
     match route.action.take() {
         Some(Action::Route(mut action)) => {
@@ -55,15 +60,18 @@ fn add_route(settings: &mut UnmodelledFields, mut route: Route) {
 /// The fields that decide about the path or the location. One request shows their result only for its own path.
 pub(crate) fn rewrites_of(route: &Route) -> Vec<u8> {
     match &route.action {
-        Some(Action::Route(action)) => RouteAction {
-            prefix_rewrite: action.prefix_rewrite.clone(),
-            regex_rewrite: action.regex_rewrite.clone(),
-            path_rewrite_policy: action.path_rewrite_policy.clone(),
-            ..RouteAction::default()
-        }
-        .encode_to_vec(),
+        Some(Action::Route(action)) => only_rewrites(action).encode_to_vec(),
         Some(Action::Redirect(redirect)) => redirect.encode_to_vec(),
         _ => Vec::new(),
+    }
+}
+
+fn only_rewrites(action: &RouteAction) -> RouteAction {
+    RouteAction {
+        prefix_rewrite: action.prefix_rewrite.clone(),
+        regex_rewrite: action.regex_rewrite.clone(),
+        path_rewrite_policy: action.path_rewrite_policy.clone(),
+        ..RouteAction::default()
     }
 }
 

@@ -230,10 +230,14 @@ impl<'a> Way<'a> {
         if !shown.is_empty() {
             self.step("listeners", shown.join(", "), None);
         }
-        self.end(
-            RequestOutcome::NoListener,
-            format_args!("nothing listens on port {port}"),
-        );
+        let mut reason = format!("nothing listens on port {port}");
+        let mut sockets = listeners.iter().flat_map(|listener| &listener.addresses);
+        if let Some(address) = self.request.address()
+            && sockets.any(|socket| socket.1 == port)
+        {
+            reason = format!("{reason} of {address}");
+        }
+        self.end(RequestOutcome::NoListener, reason);
     }
 
     fn arrive(&mut self, arrival: Arrival) {

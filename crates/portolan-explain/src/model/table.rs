@@ -40,6 +40,8 @@ pub(crate) struct HostRoutes {
     pub(crate) config: VirtualHost,
     pub(crate) place: FieldPlace,
     pub(crate) ignores_parameters: bool,
+    /// The number of routes that answer with no error.
+    pub(crate) serving_routes: usize,
     rules: OnceLock<RuleIndex>,
 }
 
@@ -159,7 +161,9 @@ impl HostRoutes {
         place: FieldPlace,
         ignores_parameters: bool,
     ) -> Self {
+        let denies = |route: &Route| matches!(&route.action, Some(Action::DirectResponse(own)) if own.status >= 400);
         Self {
+            serving_routes: config.routes.iter().filter(|route| !denies(route)).count(),
             name: take(&mut config.name),
             domains: take(&mut config.domains),
             routes: take(&mut config.routes),

@@ -7,9 +7,10 @@ use std::collections::HashSet;
 
 use super::edits::EditedMessage;
 use super::filters::FilterLists;
-use super::inputs::{OTHER_OVERRIDES, change_of_inputs};
+use super::inputs::change_of_inputs;
 use super::{RequestChange, RequestChangeKind};
 use crate::model::digest;
+use crate::request::split_port;
 use crate::{Explanation, RequestOutcome};
 
 #[derive(Default)]
@@ -41,7 +42,7 @@ impl Causes {
         } else if ways[0].inputs.route_match == ways[1].inputs.route_match {
             of_same_route(change, ways, &filters)
         } else {
-            self.of_other_route(change.kind, ways)
+            self.of_other_route(change, ways)
         };
         let mut lost = Vec::new();
         if change.kind == RequestChangeKind::FilterLost {
@@ -51,21 +52,28 @@ impl Causes {
     }
 
     /// A new route can take requests from many others, so only the lone side counts.
-    fn of_other_route(&self, kind: RequestChangeKind, ways: [&Explanation; 2]) -> u64 {
+    fn of_other_route(&self, change: &RequestChange, ways: [&Explanation; 2]) -> u64 {
+        let lacks_host = |way: &Explanation| {
+            way.outcome == RequestOutcome::NoRoute && way.virtual_host.is_none()
+        };
+        if ways.into_iter().any(lacks_host) {
+            // Each domain that gains or loses its virtual host is an edit, in whichever spelling.
+            let authority = change.request.authority();
+            let domain = split_port(&authority).0.trim_end_matches('.');
+            return digest(&(domain, ways.map(Explanation::virtual_host)));
+        }
         let ids = [0, 1].map(|side| {
             let host = ways[side].virtual_host().unwrap_or_default();
             Some(route_id(side, host, ways[side].inputs.route_match?))
         });
         let lone = ids.map(|id| id.filter(|id| self.lone_routes.contains(id)));
         if lone != [None, None] {
-            // The reason names a domain that has no virtual host on one side.
-            let of_domain = ways.map(|way| way.reason().filter(|_| way.virtual_host.is_none()));
-            return digest(&(lone, of_domain));
+            return digest(&lone);
         }
         // The edit is above the routes, such as `require_tls` or the normalization of paths.
-        let opened_routes = (kind == RequestChangeKind::Opened).then_some(ids[0]);
+        let opened_routes = (change.kind == RequestChangeKind::Opened).then_some(ids[0]);
         digest(&(
-            ways.map(|way| (&way.virtual_host, &way.reason)),
+            ways.map(|way| (&way.virtual_host, way.reason())),
             opened_routes,
         ))
     }
@@ -77,16 +85,12 @@ fn route_id(side: usize, host: &str, matcher: u64) -> u64 {
 
 fn of_same_route(change: &RequestChange, ways: [&Explanation; 2], filters: &FilterLists) -> u64 {
     let [old, new] = ways;
-    let mut settings = old.settings.differences(&new.settings);
-    if !change.filter_edits.is_empty() {
-        // The unchanged override of an added or removed filter counts as a setting on one side.
-        settings.retain(|name| *name != OTHER_OVERRIDES);
-    }
+    let settings = &change.settings;
     let mut parts = vec![
         digest(&change.filter_edits),
         digest(&EditedMessage::of_settings(
             [&old.settings, &new.settings],
-            &settings,
+            settings,
         )),
         digest(&settings),
     ];
@@ -95,33 +99,40 @@ fn of_same_route(change: &RequestChange, ways: [&Explanation; 2], filters: &Filt
             &change_of_inputs(ways, filters).map(|input| input.clause),
         ));
     }
+    if old.listener != new.listener {
+        parts.push(digest(&new.listener));
+    }
+    // These aspects are the same whatever else has changed in the route.
+    if matches!(
+        change.kind,
+        RequestChangeKind::FilterAdded
+            | RequestChangeKind::FilterConfig
+            | RequestChangeKind::Settings
+    ) {
+        return digest(&parts);
+    }
     if old.reason != new.reason || change.lacks_outcome() {
         parts.push(digest(&ways.map(Explanation::reason)));
     }
     let is_route_edited = old.inputs.route != new.inputs.route;
-    if is_route_edited {
-        let ends = ways.map(Explanation::to_string);
-        if ends[0] != ends[1] {
-            parts.push(digest(&ends));
-        }
-        if change.kind <= RequestChangeKind::Opened || old.path != new.path {
-            parts.push(digest(&(&new.virtual_host, new.inputs.route)));
-        }
+    let ends = ways.map(Explanation::to_string);
+    if is_route_edited && ends[0] != ends[1] {
+        parts.push(digest(&ends));
+    }
+    if change.kind == RequestChangeKind::FilterLost && !has_other_override(ways) {
+        parts.push(digest(&(&new.listener, change.request.server_name())));
+    } else if is_route_edited && (change.kind <= RequestChangeKind::Opened || old.path != new.path)
+    {
+        parts.push(digest(&(&new.virtual_host, new.inputs.route)));
     } else if change.kind == RequestChangeKind::FilterLost {
-        parts.push(digest(&place_of_lost_filter(change, ways)));
+        parts.push(digest(&new.virtual_host));
     }
     digest(&parts)
 }
 
-/// The virtual host if an override has changed, and otherwise the filter chain.
-fn place_of_lost_filter(change: &RequestChange, [old, new]: [&Explanation; 2]) -> u64 {
-    let has_other_override = old.http_filters.iter().any(|before| {
+fn has_other_override([old, new]: [&Explanation; 2]) -> bool {
+    old.http_filters.iter().any(|before| {
         let mut after = new.http_filters.iter();
         after.any(|after| after.name == before.name && after.overrides != before.overrides)
-    });
-    if has_other_override {
-        digest(&new.virtual_host)
-    } else {
-        digest(&(&new.listener, change.request.server_name()))
-    }
+    })
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 use super::filters::FilterLists;
-use super::inputs::change_of_inputs;
+use super::inputs::{OTHER_OVERRIDES, change_of_inputs};
 use crate::RequestOutcome::{Forward, NoListener, NoRoute, Rejected, Unknown};
 use crate::redact::RequestKeys;
 use crate::{Explanation, HttpRequest};
@@ -24,7 +24,10 @@ pub struct RequestChange {
     /// The digests of the edits of filters that the request meets.
     #[serde(skip)]
     pub(super) filter_edits: Vec<u64>,
-    /// Whether these edits are the only difference, and are of filters that do not guard a served request. All routes
+    /// The names of the changed settings of the route and of the levels above it.
+    #[serde(skip)]
+    pub(super) settings: Vec<&'static str>,
+    /// Whether the edits of filters are the only difference, and are of filters that do not guard a served request. All routes
     /// of a listener meet such an edit, so one example is enough.
     #[serde(skip)]
     pub(super) is_incidental: bool,
@@ -115,12 +118,18 @@ impl RequestChange {
             }
         }
         let (kind, summary) = found?;
-        let has_same_error = kind == RequestChangeKind::Settings
-            && !is_served(new)
-            && difference_of_settings(old, new).is_none();
+        let filter_edits = filters.edits();
+        let mut settings = old.settings.differences(&new.settings);
+        if !filter_edits.is_empty() {
+            // The unchanged override of an added or removed filter counts as a setting on one side.
+            settings.retain(|name| *name != OTHER_OVERRIDES);
+        }
         Some(Self {
-            has_same_error,
-            filter_edits: filters.edits(),
+            has_same_error: kind == RequestChangeKind::Settings
+                && !is_served(new)
+                && settings.is_empty(),
+            filter_edits,
+            settings,
             is_incidental,
             ..Self::new(kind, summary, request, [before, after])
         })
@@ -173,6 +182,7 @@ impl RequestChange {
             before,
             after,
             filter_edits: Vec::new(),
+            settings: Vec::new(),
             is_incidental: false,
             has_same_error: false,
         };

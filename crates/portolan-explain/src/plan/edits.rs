@@ -11,7 +11,7 @@ use super::{MAX_CHANGES, RequestChange, RequestChangeKind};
 use crate::evaluate::{harmless_flag, remedy};
 use crate::model::unmodelled::{EncodedMessage, UnmodelledFields};
 use crate::model::{FieldPlace, digest};
-use crate::{Explanation, HttpRequest};
+use crate::{Explanation, HttpRequest, RequestOutcome};
 
 /// The changes of one kind that have the same cause.
 #[derive(Clone, Debug, Serialize)]
@@ -29,6 +29,8 @@ pub(super) struct Edit {
     /// Flags of the command.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     remedies: BTreeSet<String>,
+    #[serde(skip)]
+    is_forwarded: bool,
     #[serde(skip)]
     pub(super) messages: Vec<EditedMessage>,
 }
@@ -66,10 +68,19 @@ struct Tally {
 }
 
 impl Edits {
-    /// Whether the next change with this cause becomes an example.
-    pub(super) fn needs_example(&self, cause: u64, kind: RequestChangeKind) -> bool {
-        !self.positions.contains_key(&cause)
-            && self.found.get(&kind).map_or(0, Vec::len) < MAX_CHANGES
+    /// Whether this change would become the example of its cause. A forwarded request is the best one.
+    pub(super) fn needs_example(&self, cause: u64, change: &RequestChange) -> bool {
+        let same_kind = self.found.get(&change.kind).map_or(&[][..], Vec::as_slice);
+        match self.positions.get(&cause) {
+            None => same_kind.len() < MAX_CHANGES,
+            Some(None) => false,
+            Some(Some(at)) => {
+                is_forwarded(change)
+                    && same_kind
+                        .get(*at)
+                        .is_some_and(|tally| !tally.edit.is_forwarded)
+            }
+        }
     }
 
     pub(super) fn add(&mut self, cause: u64, change: &RequestChange) {
@@ -128,10 +139,12 @@ impl Edits {
         change: &RequestChange,
         example: impl FnOnce() -> Edit,
     ) -> Option<&mut Tally> {
-        let needs_example = self.needs_example(cause, change.kind);
+        let needs_example = self.needs_example(cause, change);
         let same_kind = self.found.entry(change.kind).or_default();
         let position = self.positions.entry(cause).or_default();
-        if needs_example {
+        if needs_example && let Some(at) = *position {
+            same_kind[at].edit = example();
+        } else if needs_example {
             *position = Some(same_kind.len());
             same_kind.push(Tally {
                 edit: example(),
@@ -189,6 +202,7 @@ impl Edit {
             further_listeners: 0,
             doubt: change.doubt().map(|doubt| without_remedies(doubt, &change)),
             remedies: BTreeSet::new(),
+            is_forwarded: is_forwarded(&change),
             messages: EditedMessage::of_change(&change),
             request: change.request,
         }
@@ -209,8 +223,10 @@ impl EditedMessage {
         if !(is_same_end || is_same_route && old.outcome == new.outcome) {
             return Vec::new();
         }
-        let names = old.settings.differences(&new.settings);
-        let mut messages = Self::of_settings([&old.settings, &new.settings], &names);
+        let mut messages = Self::of_settings([&old.settings, &new.settings], &change.settings);
+        if change.filter_edits.is_empty() {
+            return messages;
+        }
         let mut unpaired = Vec::from_iter(&new.inputs.filter_configs);
         for before in &old.inputs.filter_configs {
             if let Some(at) = unpaired.iter().position(|after| after.name == before.name) {
@@ -243,6 +259,13 @@ impl EditedMessage {
             .map(|side| side.as_ref().map(|message| &message.0));
         (&self.filter, sides)
     }
+}
+
+fn is_forwarded(change: &RequestChange) -> bool {
+    let sides = change.sides();
+    sides
+        .iter()
+        .any(|side| side.assumed().outcome == RequestOutcome::Forward)
 }
 
 fn without_remedies(text: &str, change: &RequestChange) -> String {

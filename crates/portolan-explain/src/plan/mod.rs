@@ -7,8 +7,10 @@
 //! Each changed byte must reach one of three ends: a listed change, a gap, or the knowledge that no request notices it. So the
 //! comparisons remove the fields that they understand and compare the rest, and `unread` reports what no request has met.
 //!
-//! One edit can change many routes. `causes` recognizes these changes, and `edits` sums them up for people.
+//! One route can meet several edits, and one edit can change many routes. `aspects` divides a change, `causes` recognizes the
+//! aspects of one edit, and `edits` sums them up for people.
 
+mod aspects;
 mod causes;
 mod change;
 mod clusters;
@@ -34,6 +36,7 @@ use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 use portolan_types::Any;
 use serde::Serialize;
 
+use self::aspects::aspects;
 use self::causes::Causes;
 pub use self::change::{RequestChange, RequestChangeKind};
 use self::edits::{Edit, Edits};
@@ -269,16 +272,9 @@ impl ImpactSearch<'_> {
 
     fn report(&mut self, mut change: RequestChange) {
         self.shown_edits.extend(edits_of(&change));
-        let cause = self.causes.of(&change);
-        if self.count(change.kind) < MAX_CHANGES || self.edits.needs_example(cause, change.kind) {
+        self.add_to_edits(&change);
+        if self.count(change.kind) < MAX_CHANGES {
             change = self.simplify(change);
-        }
-        if self.edits.needs_example(cause, change.kind)
-            && let Some(example) = self.without_host_header(&change)
-        {
-            self.edits.add(cause, &example);
-        } else {
-            self.edits.add(cause, &change);
         }
         let key = match change.kind {
             RequestChangeKind::Unknown => digest(&(change.to_string(), change.request.port())),
@@ -286,6 +282,22 @@ impl ImpactSearch<'_> {
         };
         if self.reported.insert(key) {
             self.list(change);
+        }
+    }
+
+    fn add_to_edits(&mut self, change: &RequestChange) {
+        for (at, mut aspect) in aspects(change).into_iter().enumerate() {
+            let cause = self.causes.of(&aspect);
+            if self.edits.needs_example(cause, &aspect) {
+                let simpler = self.simplify(change.clone());
+                let simpler = self.without_host_header(&simpler).unwrap_or(simpler);
+                if let Some(twin) = aspects(&simpler).into_iter().nth(at)
+                    && (twin.kind, &twin.settings) == (aspect.kind, &aspect.settings)
+                {
+                    aspect = twin;
+                }
+            }
+            self.edits.add(cause, &aspect);
         }
     }
 

@@ -85,3 +85,21 @@ fn the_chains_see_the_destination_in_a_proxy_header() {
     assert_eq!(impact.changes()[0].kind(), RequestChangeKind::Backend);
     assert_eq!(impact.gaps(), [""; 0]);
 }
+
+#[test]
+fn the_chains_see_ipv4_only_behind_the_ipv6_wildcard() {
+    let range =
+        |start: &str| json!({"prefix_ranges": [{"address_prefix": start, "prefix_len": 8}]});
+    for (address, cluster) in [("::", "a"), ("::ffff:192.0.2.7", "b")] {
+        let mut own = listener(&[tcp("a", &range("192.0.0.0")), tcp("b", &range("::"))]);
+        own["address"]["socket_address"] =
+            json!({"address": address, "port_value": 80, "ipv4_compat": true});
+        let request = HttpRequest::new("http://192.0.2.7/").unwrap();
+        assert_eq!(
+            Evaluator::new(&snapshot(&[own]))
+                .explain(&request)
+                .clusters(),
+            [cluster]
+        );
+    }
+}

@@ -80,3 +80,30 @@ fn a_removed_listener_counts_the_routes_of_all_its_hosts() {
     let old = snapshot(&[listener(&[chain("routes", &[])]), table.clone()]);
     assert_eq!(edits(&old, &snapshot(&[table]))[0], "lost +6");
 }
+
+#[test]
+fn edits_that_meet_in_one_route_keep_their_own_entries() {
+    let mut edited = routes(5);
+    edited[0]["route"]["timeout"] = "1s".into();
+    edited[1]["route"]["cluster"] = "c".into();
+    let mut own = host("shop", &edited);
+    own["retry_policy"] = json!({"retry_on": "5xx"});
+    let new = snapshot(&[
+        listener(&[chain("routes", &[rbac("f")])]),
+        table("routes", &[own]),
+    ]);
+    let expected = [
+        "backend +0",
+        "filter_added +4",
+        "settings +0",
+        "settings +4",
+    ];
+    assert_eq!(edits(&shop(&[], &routes(5)), &new), expected);
+}
+
+#[test]
+fn the_spellings_of_a_domain_are_one_edit() {
+    let side =
+        |strips: bool| shop_with_manager(&json!({"strip_any_host_port": strips}), &routes(3));
+    assert_eq!(edits(&side(false), &side(true)), ["gained +2"]);
+}

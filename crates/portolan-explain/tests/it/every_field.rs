@@ -111,6 +111,9 @@ fn sample(kind: &Kind) -> Value {
 
 fn is_silent(old: &Snapshot, new: &Snapshot) -> bool {
     let impact = Evaluator::new(old).compare(&Evaluator::new(new));
+    // The text of a plan has only the edits, so they must have the worst change too.
+    let json = json!(impact);
+    assert_eq!(json["edits"][0]["kind"], json["changes"][0]["kind"]);
     impact.changes().is_empty() && impact.gaps().is_empty()
 }
 
