@@ -232,8 +232,8 @@ impl TypeState {
             self.nacked.applied = Some(id.version.clone());
         }
         if let Some(blame) = blame.filter(|_| !(is_full_state && is_overtaken)) {
-            let all = response.names.len();
-            self.note_unreplaced(&response.names, all, blame);
+            let names = self.without_acked(&response.names);
+            self.note_unreplaced(&names, names.len(), blame);
         }
         // The NACK of a response changes nothing if a newer one was sent since (C-111). If that holds everything, its answer
         // decides.
@@ -245,6 +245,19 @@ impl TypeState {
             self.in_flight.inherit(response.names);
         }
         Some(id)
+    }
+
+    /// A response with every subscribed resource also repeats ACKed ones, even after their removal. The client has these versions. If
+    /// a removed one counted as NACKed, each plan would take it for the cause of the NACK, and re-send the others.
+    fn without_acked(&self, names: &ResponseNames) -> ResponseNames {
+        let sent = match names {
+            ResponseNames::Selected(sent) if self.is_complete() => sent,
+            _ => return names.clone(),
+        };
+        let is_acked = |resource| self.nacked.substitutes.has_acked(resource);
+        names
+            .clone()
+            .filtered(|name| !sent.get(name).is_some_and(is_acked))
     }
 
     fn acked_delta(&mut self, nonce: Nonce) -> Option<ResponseId> {

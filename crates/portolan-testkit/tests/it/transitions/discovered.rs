@@ -299,3 +299,29 @@ proptest! {
         run(kind, latency, &ops).map_err(TestCaseError::fail)?;
     }
 }
+
+/// A SotW response has the removed filter for as long as its listener drains. That filter is no cause of a NACK.
+#[test]
+fn an_invalid_filter_beside_a_removed_one_starts_no_loop() {
+    let service = |name: &str| {
+        vec![
+            fixture::static_cluster(name),
+            fixture::tcp_listener(name)
+                .uses_extension(name)
+                .routes_to(name),
+            fixture::extension_config(name),
+        ]
+    };
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = serving(kind, [service("kept"), service("removed")].concat());
+        publish(&source, service("kept"));
+        pair.advance(secs(1));
+        source.put([fixture::extension_config("kept").bad()]);
+        pair.advance(secs(1));
+        assert_eq!(nacks(&pair.take_events()), 1, "{}", pair.transcript());
+
+        publish(&source, service("kept"));
+        pair.advance(DRAIN + secs(10));
+        expect_only(&pair, "kept");
+    }
+}
