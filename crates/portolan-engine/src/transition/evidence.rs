@@ -110,7 +110,7 @@ pub(super) fn only_shifts_to_empty(
 }
 
 /// The clusters that only the added routes, virtual hosts, filter chains and listeners of a unit use, if the unit also moves an
-/// existing route. The old backend of that route may end soon, so the move must not wait long for a service that has no users yet.
+/// existing route. The old backend of that route may end soon, so the move must not wait long for a service that may never start.
 ///
 /// There are none if the unit removes something. An added route can then be an old one with another match, and has its requests.
 pub(super) fn new_services_beside_move(
