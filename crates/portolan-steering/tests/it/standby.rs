@@ -355,3 +355,30 @@ async fn nodes_that_arrive_from_a_quarantine_are_reported_until_the_model_is_cor
     run(&mut fleet, 5).await;
     assert_eq!(standby.holds(), []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn nodes_with_the_routes_of_a_draining_listener_are_recognised_after_a_restart() {
+    let directory = tempdir().unwrap();
+    let steering = || in_steps().with_disk(open(directory.path().join("db")));
+    let (replica, mut fleet) = fleet(steering(), 6).await;
+    let second = [fixture::listener("l2", "r2"), fixture::route("r2", ["a"])];
+    for snapshot in [with(&model("a"), second), model("a")] {
+        replica.publish(&snapshot);
+        run(&mut fleet, 20).await;
+    }
+    let changed = with(&model("a"), [fixture::route("r", ["a"]).revision(2)]);
+    replica.publish(&changed);
+    run(&mut fleet, 1).await;
+
+    let replica = Replica::start(steering());
+    replica.publish(&changed);
+    move_to(&replica, &mut fleet[3..]);
+    run(&mut fleet[3..], 2).await;
+    assert!(fleet[5].client.routes().contains_key("r2"));
+    replica.publish(&invalid("a"));
+    let mut canaries = replica.envoys(0..3);
+    run(&mut canaries, 3).await;
+    let holds = replica.status().holds;
+    assert!(replica.status().rollback.is_some(), "{holds:?}");
+    assert!(!holds[0].reason.contains("streams keep"), "{holds:?}");
+}

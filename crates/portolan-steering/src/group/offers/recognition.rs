@@ -4,6 +4,7 @@
 //! the served one. Its claim for routes arrives next, and fits only `v1`. The client has got no response for routes before this
 //! claim, and the clusters are equal, so the first guess has changed nothing.
 
+use portolan_core::well_known::LISTENER;
 use portolan_core::{ResourceSet, Snapshot, TypeUrl};
 
 use super::left_out::variant_for_stream;
@@ -57,7 +58,7 @@ pub(crate) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
         if fits_candidate {
             for candidate in &mut candidates {
                 let set = set_of(&candidate.snapshot, url);
-                candidate.fits &= fits(claim, &set);
+                candidate.fits &= fits(claim, &set) || has_only_leftovers(claim, url, &set);
                 candidate.equal_types += usize::from(claim.is_all_of(&set));
             }
         } else if archive.sets(url).iter().any(|sent| fits(claim, sent)) {
@@ -86,6 +87,14 @@ pub(crate) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
 fn fits(claim: &Claim, set: &ResourceSet) -> bool {
     // A set from a store can lack resources with secrets, and then contradicts no claim.
     set.has_pending() || claim.is_all_of(set) || claim.is_subset_of(set)
+}
+
+/// Whether the client has all of the set, and further resources. The routes and clusters of a removed listener stay while it drains.
+fn has_only_leftovers(claim: &Claim, url: &TypeUrl, set: &ResourceSet) -> bool {
+    let Claim::Set(claimed) = claim else {
+        return false;
+    };
+    *url != LISTENER && set.diff_from(claimed).upserts().is_empty()
 }
 
 /// The served configuration, and then the others from the newest to the oldest, as this stream would get them.
