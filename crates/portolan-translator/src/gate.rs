@@ -120,8 +120,11 @@ impl<'a, G> Proposal<'a, G> {
     }
 }
 
-/// The error of a gate that denies a snapshot. The fault is in the data or in the model, unless the gate has
-/// [no verdict](Self::no_verdict).
+/// The error of a gate that denies a snapshot. Its constructor decides whether the publish loop tries again.
+///
+/// - Use [`new`](Self::new) if the snapshot breaks your rule. A second check would fail too, so the loop waits for the next change.
+/// - Use [`no_verdict`](Self::no_verdict) if the check itself failed, for example because a service is down. The snapshot may be
+///   valid, so the loop tries again without a change.
 #[derive(Debug)]
 pub struct GateError(Failure);
 
@@ -132,7 +135,9 @@ struct Failure {
 }
 
 impl GateError {
-    /// Creates an error from a text or an error value. Observers can downcast the value with [`reason`](Self::reason).
+    /// Creates the error for a snapshot that breaks the gate's rule, from a text or an error value.
+    ///
+    /// Observers can downcast the value with [`reason`](Self::reason).
     pub fn new(reason: impl Into<BoxError>) -> Self {
         Self(Failure {
             reason: reason.into(),
