@@ -157,7 +157,7 @@ const CHORES: &[(&str, &str)] = &[
     ),
     (
         "sidecars",
-        "measure 2,000 sidecars with each feature of a production server; --help lists the options",
+        "measure a mesh, or with --gateway a gateway, with each feature of a production server; --help lists the options",
     ),
     (
         "storm",

@@ -1,4 +1,4 @@
-//! The mesh of the program `sidecars`, which `benches/peers/go/sidecars` repeats.
+//! The mesh and the gateway of the program `sidecars`, which `benches/peers/go/sidecars` repeats.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::{cluster, resource_name};
 pub const SERVICES: usize = 2000;
 /// The service of all sidecars.
 pub const COMMON: usize = 0;
-/// The service of the first [`SUBSCRIBERS`] sidecars.
+/// The service whose endpoints change. In a mesh, only the first 1,000 sidecars have it.
 pub const EDITED: usize = 1;
 /// See [`EDITED`].
-pub const SUBSCRIBERS: usize = 1000;
+const SUBSCRIBERS: usize = 1000;
 /// The number of services that can be added later. All sidecars get them.
 pub const MAX_ADDED: usize = 20;
 /// The name of each sidecar's route configuration.
@@ -28,22 +28,46 @@ pub const ROUTES: &str = "routes";
 pub const PORT: usize = 8080;
 /// The timeout of the routes in revision 0, in seconds. Each revision adds one.
 pub const TIMEOUT: usize = 15;
+/// The edit of one route adds this number to the revision of the route to [`COMMON`]. No run has as many changes of all routes.
+pub const ROUTE_EDIT: usize = 100_000;
 
 /// The name of each service. A real model has them as strings too, so no server formats them for each group.
 pub static NAMES: LazyLock<Vec<String>> =
     LazyLock::new(|| (0..SERVICES + MAX_ADDED).map(resource_name).collect());
 
-/// The 100 services of a group, and the added ones of a mesh with this number of `services`. A group has the number of its first
-/// sidecar. No two groups have the same services, so that they share no set of resources.
-pub fn services_of(group: usize, services: usize) -> impl Iterator<Item = usize> + Clone {
-    // This is a prime number, so no stride repeats a service.
-    const OTHERS: usize = SERVICES - 3;
-    let stride = 1 + group / OTHERS;
-    let others = (0..98).map(move |step| 3 + (group * 37 + step * stride) % OTHERS);
-    [COMMON, EDITED + usize::from(group >= SUBSCRIBERS)]
-        .into_iter()
-        .chain(others)
-        .chain(SERVICES..services)
+/// The kind of fleet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Layout {
+    /// Each group has 100 services. No two groups have the same ones, so that they share no set of resources.
+    Mesh,
+    /// Each group has all services.
+    Gateway,
+}
+
+impl Layout {
+    /// The services of a group, if the fleet has this number of `services`. A group has the number of its first proxy.
+    pub fn services_of(self, group: usize, services: usize) -> impl Iterator<Item = usize> + Clone {
+        // This is a prime number, so no stride repeats a service.
+        const OTHERS: usize = SERVICES - 3;
+        let stride = 1 + group / OTHERS;
+        let others = (0..).map(move |step| 3 + (group * 37 + step * stride) % OTHERS);
+        let (selected, of_all_groups) = match self {
+            Self::Mesh => (100, SERVICES..services),
+            Self::Gateway => (0, 0..services),
+        };
+        [COMMON, EDITED + usize::from(group >= SUBSCRIBERS)]
+            .into_iter()
+            .chain(others)
+            .take(selected)
+            .chain(of_all_groups)
+    }
+
+    /// Whether a group has the service [`EDITED`].
+    #[must_use]
+    pub fn has_edited(self, group: usize) -> bool {
+        self == Self::Gateway || group < SUBSCRIBERS
+    }
 }
 
 /// The number of the service with this name.
@@ -71,16 +95,21 @@ pub fn virtual_host(index: usize, revision: usize) -> VirtualHost {
     build::virtual_host(&name, [&name], [route])
 }
 
-/// The virtual hosts of all services, by their numbers.
+/// The virtual hosts of all services, by their numbers, after this number of `edits` of one route.
 #[must_use]
-pub fn shared_hosts(services: usize, revision: usize) -> Arc<[SharedVirtualHost]> {
-    let hosts = (0..services).map(|index| virtual_host(index, revision));
+pub fn shared_hosts(services: usize, revision: usize, edits: usize) -> Arc<[SharedVirtualHost]> {
+    let hosts = (0..services).map(|index| match index {
+        COMMON => virtual_host(index, revision + edits * ROUTE_EDIT),
+        _ => virtual_host(index, revision),
+    });
     hosts.map(|host| SharedVirtualHost::new(&host)).collect()
 }
 
 /// The route configuration of a group, with its selection of [all hosts](shared_hosts).
-pub fn routes_of(group: usize, hosts: &[SharedVirtualHost]) -> ResourceBuilder {
-    let own_hosts = services_of(group, hosts.len()).map(|index| &hosts[index]);
+pub fn routes_of(layout: Layout, group: usize, hosts: &[SharedVirtualHost]) -> ResourceBuilder {
+    let own_hosts = layout
+        .services_of(group, hosts.len())
+        .map(|index| &hosts[index]);
     build::route_configuration_from(&build::route_configuration(ROUTES, []), own_hosts)
 }
 

@@ -165,6 +165,27 @@ impl Server {
         })
     }
 
+    /// The bytes that the thread of Portolan's store has passed to the kernel so far, or 0 without a store. They include SQLite's
+    /// write-ahead log and its checkpoints, and do not depend on the file system.
+    ///
+    /// # Errors
+    /// The server has ended, or the kernel does not count the bytes.
+    pub fn written_to_store(&self) -> Result<u64, Error> {
+        for thread in fs::read_dir(format!("/proc/{}/task", self.id()?))? {
+            let thread = thread?.path();
+            // Other threads can end meanwhile.
+            let name = fs::read_to_string(thread.join("comm")).unwrap_or_default();
+            if name.trim_end() == "portolan-store" {
+                let counters = fs::read_to_string(thread.join("io"))?;
+                let written = counters
+                    .lines()
+                    .find_map(|line| line.strip_prefix("wchar: "));
+                return Ok(written.ok_or("no wchar in io")?.parse()?);
+            }
+        }
+        Ok(0)
+    }
+
     /// The largest resident memory so far, in MiB.
     ///
     /// # Errors

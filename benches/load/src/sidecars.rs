@@ -1,4 +1,4 @@
-//! Clients that subscribe and reconnect like an Envoy in the [mesh](crate::mesh).
+//! Clients that subscribe and reconnect like an Envoy in the [mesh or the gateway](crate::mesh).
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::ads::AdsStreams;
-use crate::mesh::{self, COMMON, EDITED, SERVICES};
+use crate::mesh::{self, COMMON, EDITED, Layout, ROUTE_EDIT, SERVICES};
 use crate::{Certificates, Error, Response, resource_name};
 
 /// In the order of Envoy's first requests.
@@ -40,6 +40,8 @@ pub enum MeshChange {
     Endpoints(usize, usize),
     /// The revision of the routes.
     Routes(usize),
+    /// The number of edits of one route.
+    RouteEdits(usize),
     /// The virtual host of the added service with this number.
     AddedHost(usize),
     /// The listener never changes, so its second copy is part of the re-send after a restart.
@@ -67,11 +69,14 @@ pub struct Sidecars {
 #[derive(Debug)]
 struct Shared {
     server: SocketAddr,
+    layout: Layout,
     variant: Variant,
     received: watch::Sender<Received>,
     tls: Option<Arc<ClientConfig>>,
     /// The number of sidecars that have ACKed each change.
     acks: watch::Sender<BTreeMap<MeshChange, usize>>,
+    /// By the revision of [`EDITED`].
+    edit_acks: watch::Sender<BTreeMap<usize, Vec<Instant>>>,
 }
 
 impl Sidecars {
@@ -81,14 +86,17 @@ impl Sidecars {
         server: SocketAddr,
         numbers: std::ops::Range<usize>,
         group_size: usize,
+        layout: Layout,
         variant: Variant,
         tls: Option<&Certificates>,
     ) -> Self {
         let shared = Arc::new(Shared {
             server,
+            layout,
             variant,
             tls: tls.map(|certificates| Arc::clone(&certificates.client)),
             acks: watch::Sender::default(),
+            edit_acks: watch::Sender::default(),
             received: watch::Sender::new(Received {
                 bytes: 0,
                 last_ack: Instant::now(),
@@ -101,6 +109,8 @@ impl Sidecars {
             shared: Arc::clone(&shared),
             resources: Default::default(),
             changes: Vec::new(),
+            next_edit: 0,
+            endpoint_names: None,
         };
         Self {
             _clients: numbers.map(sidecar).map(Sidecar::run).collect(),
@@ -112,6 +122,13 @@ impl Sidecars {
     #[must_use]
     pub fn received(&self) -> Received {
         *self.shared.received.borrow()
+    }
+
+    /// The time at which each sidecar first ACKed this revision of [`EDITED`] or a later one, because a server may skip revisions.
+    #[must_use]
+    pub fn acks_of_edit(&self, revision: usize) -> Vec<Instant> {
+        let acks = self.shared.edit_acks.borrow();
+        acks.get(&revision).cloned().unwrap_or_default()
     }
 
     /// Waits until this number of sidecars have written their ACK of a change.
@@ -132,6 +149,10 @@ struct Sidecar {
     resources: [Versions; 4],
     /// The changes that the sidecar has ACKed.
     changes: Vec<MeshChange>,
+    /// The first revision of [`EDITED`] that no ACK has covered.
+    next_edit: usize,
+    /// The encoded names that each SotW request for endpoints repeats. Encoding them each time would delay the ACKs of a gateway.
+    endpoint_names: Option<Bytes>,
 }
 
 #[derive(Default)]
@@ -173,7 +194,7 @@ impl Sidecar {
             let received = self.resources.iter().take_while(|it| it.of_type.is_some());
             let due = TYPES.len().min(received.count() + 1);
             while requested < due {
-                ads.send(0, &self.request(requested, Request::First), &Bytes::new())?;
+                self.send(&mut ads, requested, Request::First)?;
                 requested += 1;
             }
             let mut response = ads.next().await?;
@@ -182,24 +203,34 @@ impl Sidecar {
             let first_new = self.services;
             let changes = self.apply(at, &mut response)?;
             if self.services > first_new {
-                ads.send(
-                    0,
-                    &self.request(ENDPOINTS, Request::SubscribeFrom(first_new)),
-                    &Bytes::new(),
-                )?;
+                self.endpoint_names = None;
+                self.send(&mut ads, ENDPOINTS, Request::SubscribeFrom(first_new))?;
             }
-            ads.send(0, &self.request(at, Request::Ack), &Bytes::new())?;
+            self.send(&mut ads, at, Request::Ack)?;
             shared.received.send_modify(|received| {
                 received.bytes += ads.take_received();
                 received.last_ack = Instant::now();
             });
             for change in changes {
-                if !self.changes.contains(&change) {
-                    self.changes.push(change);
-                    (shared.acks).send_modify(|acks| *acks.entry(change).or_default() += 1);
-                }
+                self.note_ack(change);
             }
         }
+    }
+
+    fn note_ack(&mut self, change: MeshChange) {
+        if self.changes.contains(&change) {
+            return;
+        }
+        self.changes.push(change);
+        if let MeshChange::Endpoints(EDITED, revision) = change {
+            self.shared.edit_acks.send_modify(|acks| {
+                for covered in self.next_edit..=revision {
+                    acks.entry(covered).or_default().push(Instant::now());
+                }
+            });
+            self.next_edit = self.next_edit.max(revision + 1);
+        }
+        (self.shared.acks).send_modify(|acks| *acks.entry(change).or_default() += 1);
     }
 
     /// Stores the versions of a response, and returns its changes.
@@ -228,6 +259,8 @@ impl Sidecar {
                     changes.push(MeshChange::AddedHost(service));
                 }
                 changes.push(MeshChange::Routes(revision_of_routes(host)?));
+                let edited = revision_of_routes(VirtualHost::decode(hosts[COMMON].clone())?)?;
+                changes.push(MeshChange::RouteEdits(edited / ROUTE_EDIT));
             } else if TYPES[at] == CLUSTER {
                 let name = OnlyName::decode(any.value)?.name;
                 let service = mesh::service_named(&name).ok_or("unknown cluster")?;
@@ -246,6 +279,23 @@ impl Sidecar {
         Ok(changes)
     }
 
+    fn send(&mut self, ads: &mut AdsStreams, at: usize, kind: Request) -> std::io::Result<()> {
+        let request = self.request(at, kind);
+        if self.shared.variant != Variant::Sotw || at != ENDPOINTS {
+            return ads.send(0, &request, &Bytes::new());
+        }
+        let services = self.shared.layout.services_of(self.group, self.services);
+        let names = self.endpoint_names.get_or_insert_with(|| {
+            let only_names = DiscoveryRequest {
+                resource_names: services.map(resource_name).collect(),
+                ..DiscoveryRequest::default()
+            };
+            only_names.encode_to_vec().into()
+        });
+        ads.send(0, &request, names)
+    }
+
+    /// Leaves out the [`endpoint_names`](Self::endpoint_names) of SotW.
     fn request(&self, at: usize, kind: Request) -> Vec<u8> {
         let (url, versions, is_first) = (&TYPES[at], &self.resources[at], kind == Request::First);
         let (type_url, mut response_nonce) = (url.to_string(), versions.nonce.clone());
@@ -256,11 +306,12 @@ impl Sidecar {
             ..Node::default()
         });
         let is_sotw = self.shared.variant == Variant::Sotw;
-        let lists_all_names = is_first || is_sotw;
-        let names = if lists_all_names && *url == ENDPOINT {
-            let services = mesh::services_of(self.group, self.services);
+        let names = if is_sotw && *url == ENDPOINT {
+            Vec::new()
+        } else if is_first && *url == ENDPOINT {
+            let services = self.shared.layout.services_of(self.group, self.services);
             services.map(resource_name).collect()
-        } else if lists_all_names && *url == ROUTE {
+        } else if (is_first || is_sotw) && *url == ROUTE {
             vec![mesh::ROUTES.to_owned()]
         } else if let Request::SubscribeFrom(first_new) = kind {
             (first_new..self.services).map(resource_name).collect()

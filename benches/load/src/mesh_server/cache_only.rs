@@ -6,7 +6,7 @@ use portolan::prelude::*;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 
-use crate::mesh::{self, EDITED};
+use crate::mesh::{self, EDITED, Layout};
 use crate::{Error, assignment};
 
 /// Fills a cache by hand, like `benches/peers/go/sidecars`: each shared resource and each virtual host is encoded once, and all cores
@@ -14,27 +14,42 @@ use crate::{Error, assignment};
 #[derive(Clone)]
 pub(super) struct CachedMesh {
     writer: SnapshotCacheWriter<String>,
+    layout: Layout,
     groups: Vec<usize>,
     route_revision: usize,
+    route_edits: usize,
     service_count: usize,
 }
 
 impl CachedMesh {
-    pub(super) fn new(writer: SnapshotCacheWriter<String>) -> Self {
+    pub(super) fn new(writer: SnapshotCacheWriter<String>, layout: Layout) -> Self {
         Self {
             writer,
+            layout,
             groups: Vec::new(),
             route_revision: 0,
+            route_edits: 0,
             service_count: 0,
         }
     }
 
     pub(super) fn execute(&mut self, command: &str) -> Result<(), Error> {
         match command.split(' ').collect::<Vec<_>>()[..] {
-            ["load", sidecars, size, services, endpoints, routes] => {
+            [
+                "load",
+                sidecars,
+                size,
+                services,
+                endpoints,
+                routes,
+                ref edits @ ..,
+            ] => {
                 self.groups = (0..sidecars.parse()?).step_by(size.parse()?).collect();
                 self.service_count = services.parse()?;
                 self.route_revision = routes.parse()?;
+                if let [edits] = edits {
+                    self.route_edits = edits.parse()?;
+                }
                 self.load(endpoints.parse()?)
             }
             ["endpoints", revision] => self.publish_endpoints(revision.parse()?),
@@ -47,6 +62,10 @@ impl CachedMesh {
                     published.expect("the routes are valid");
                 });
                 Ok(())
+            }
+            ["route", edits] => {
+                self.route_edits = edits.parse()?;
+                self.publish_routes(Vec::new())
             }
             ["add"] => {
                 let added = service(self.service_count, 0)?;
@@ -68,15 +87,18 @@ impl CachedMesh {
             services.push(service(index, revision)?);
         }
         let listener = mesh::listener().to_resource().build()?;
-        let hosts = mesh::shared_hosts(self.service_count, self.route_revision);
+        let hosts = mesh::shared_hosts(self.service_count, self.route_revision, self.route_edits);
+        let layout = self.layout;
         let writer = self.writer.clone();
         in_parallel(&self.groups, move |group| {
             let mut snapshot = Snapshot::builder();
-            let own = mesh::services_of(group, services.len()).flat_map(|index| &services[index]);
+            let own = layout
+                .services_of(group, services.len())
+                .flat_map(|index| &services[index]);
             for resource in own.chain([&listener]) {
                 snapshot.insert_shared(resource.clone())?;
             }
-            snapshot.insert(mesh::routes_of(group, &hosts))?;
+            snapshot.insert(mesh::routes_of(layout, group, &hosts))?;
             let _ = writer.set(&format!("g{group}"), snapshot.build());
             Ok(())
         })
@@ -86,7 +108,7 @@ impl CachedMesh {
         let endpoints = assignment(EDITED, revision).to_resource().build()?;
         let subscribers = self
             .groups
-            .partition_point(|&group| group < mesh::SUBSCRIBERS);
+            .partition_point(|&group| self.layout.has_edited(group));
         let writer = self.writer.clone();
         in_parallel(&self.groups[..subscribers], move |group| {
             update(&writer, group, &endpoints, &[])
@@ -95,10 +117,11 @@ impl CachedMesh {
 
     /// Publishes the current routes of each group, together with the `added` resources.
     fn publish_routes(&self, added: Vec<Resource>) -> Result<(), Error> {
-        let hosts = mesh::shared_hosts(self.service_count, self.route_revision);
+        let hosts = mesh::shared_hosts(self.service_count, self.route_revision, self.route_edits);
+        let layout = self.layout;
         let writer = self.writer.clone();
         in_parallel(&self.groups, move |group| {
-            let routes = mesh::routes_of(group, &hosts).build()?;
+            let routes = mesh::routes_of(layout, group, &hosts).build()?;
             update(&writer, group, &routes, &added)
         })
     }

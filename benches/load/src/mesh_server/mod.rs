@@ -17,13 +17,14 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
 use portolan::server::transport::{Serve, TlsFiles};
-use portolan::steering::{DiskStore, RolloutPlan, Steering, SteeringBuilder, Step};
+use portolan::steering::{DiskStore, RolloutPlan, Sharing, Steering, SteeringBuilder, Step};
 use portolan::tracked::Tracked;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use self::cache_only::CachedMesh;
 use crate::Error;
+use crate::mesh::Layout;
 
 #[derive(Debug, Parser)]
 struct Args {
@@ -37,12 +38,18 @@ struct Args {
     /// The translator builds all virtual hosts for each group.
     #[arg(long, conflicts_with = "cache_only")]
     unshared: bool,
+    /// Each group has all services.
+    #[arg(long, conflicts_with = "unshared")]
+    gateway: bool,
     #[arg(long)]
     checks: bool,
     #[arg(long)]
     store: Option<PathBuf>,
     #[arg(long)]
     rollouts: bool,
+    /// All groups share their rollout.
+    #[arg(long, requires = "rollouts")]
+    one_rollout: bool,
     #[arg(long)]
     quarantine: bool,
     #[arg(long)]
@@ -85,7 +92,12 @@ fn start_cache(incoming: Incoming, args: &Args) -> Result<Execute, Error> {
     let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
     let xds = XdsServer::builder(Arc::new(reader)).build();
     spawn_server(xds.serve(incoming), args)?;
-    let mut mesh = CachedMesh::new(writer);
+    let layout = if args.gateway {
+        Layout::Gateway
+    } else {
+        Layout::Mesh
+    };
+    let mut mesh = CachedMesh::new(writer, layout);
     Ok(Box::new(move |command| {
         mesh.execute(command)?;
         Ok("ok".to_owned())
@@ -98,7 +110,9 @@ fn start_plane(incoming: Incoming, args: &Args, runtime: &Runtime) -> Result<Exe
         let recorder = record_metrics()?;
         routes = routes.route("/metrics", get(move || async move { recorder.render() }));
     }
-    let translator = if args.unshared {
+    let translator = if args.gateway {
+        Tracked::new(translate::gateway)
+    } else if args.unshared {
         Tracked::new(translate::unshared_sidecar)
     } else {
         Tracked::new(translate::sidecar)
@@ -150,6 +164,9 @@ fn steering(args: &Args) -> Result<Option<SteeringBuilder>, Error> {
     if args.rollouts {
         let step = |percent| Step::percent(percent).with_soak_time(Duration::from_secs(1));
         steering = steering.with_rollout(RolloutPlan::new([5, 25].map(step)));
+    }
+    if args.one_rollout {
+        steering = steering.with_sharing(Sharing::AllGroups);
     }
     if args.quarantine {
         steering = steering.with_quarantine();

@@ -5,6 +5,7 @@
 fn tables(arguments: &[&str]) -> String {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_sidecars"))
         .args(["--sidecars=5", "--edits=1", "--route-changes=1"])
+        .arg("--constant-seconds=1")
         .args(arguments)
         .output()
         .expect("the program was built");
@@ -39,6 +40,24 @@ fn delta_sidecars_ack_each_change_of_a_server_with_all_features() {
     let tables = tables(&["--only=all", "--quick", "--new-services=1", "--extras"]);
     assert_each_phase_has_a_figure(&tables, "CPU time");
     assert_each_phase_has_a_figure(&tables, "time to the last ACK");
+    let written = rows(&tables, "5 endpoint edits per second")[0][4];
+    assert!(written.ends_with("kB") && written != "0.0 kB", "{tables}");
+}
+
+#[test]
+fn gateways_ack_each_change_in_delta_and_sotw() {
+    let gateway = [
+        "--gateway",
+        "--quick",
+        "--skip-versions",
+        "--new-services=1",
+    ];
+    for server in [&["--only=defaults"][..], &["--only=cache", "--sotw"]] {
+        let tables = tables(&[&gateway[..], server].concat());
+        assert_eq!(rows(&tables, "CPU time")[0].len(), 6, "{tables}");
+        let delays = &rows(&tables, "10 endpoint edits per second")[0][2..4];
+        assert!(!delays.contains(&""), "{tables}");
+    }
 }
 
 #[test]
@@ -58,7 +77,12 @@ fn rows_alternate_and_a_row_can_name_its_server() {
     let server = env!("CARGO_BIN_EXE_sidecar-server");
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_sidecars"))
         .arg(format!("--only=defaults-unshared,cache@{server}"))
-        .args(["--sidecars=2", "--starts=2", "--verbose"])
+        .args([
+            "--sidecars=2",
+            "--starts=2",
+            "--verbose",
+            "--constant-seconds=0",
+        ])
         .args(["--edits=0", "--route-changes=0", "--new-services=0"])
         .args(["--skip-versions", "--skip-restart", "--skip-allocations"])
         .output()

@@ -19,36 +19,53 @@ import (
 
 func main() {
 	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
+	isGateway := flag.Bool("gateway", false, "each group has all services")
 	peer.Check(flag.CommandLine.Parse(os.Args[2:]))
 	m := mesh{cache: peer.NewSnapshots()}
+	var f fleet = &m
+	g := gateway{mesh: &m}
+	if *isGateway {
+		f = &g
+	}
 	peer.Serve(os.Args[1], *directory, m.cache)
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var command string
-		var n [5]int
-		// Only `load` has five numbers.
-		_, _ = fmt.Sscan(lines.Text(), &command, &n[0], &n[1], &n[2], &n[3], &n[4])
+		var n [6]int
+		// Only `load` has more than one number.
+		_, _ = fmt.Sscan(lines.Text(), &command, &n[0], &n[1], &n[2], &n[3], &n[4], &n[5])
 		switch command {
 		case "load":
 			for first := 0; first < n[0]; first += n[1] {
 				m.groups = append(m.groups, group{first, fmt.Sprint("g", first)})
 			}
 			m.serviceCount, m.endpointRevision, m.routeRevision = n[2], n[3], n[4]
-			m.load()
+			g.routeEdits = n[5]
+			f.load()
 		case "endpoints":
 			m.endpointRevision = n[0]
-			m.changeEndpoints()
+			f.changeEndpoints()
 		case "routes":
 			m.routeRevision = n[0]
-			// Endpoint edits do not wait for this change, so it works on a copy.
-			go func(m mesh) { m.changeRoutes() }(m)
+			f.changeRoutes()
+		case "route":
+			g.routeEdits = n[0]
+			g.editRoute()
 		case "add":
-			m.addService()
+			f.addService()
 		default:
 			log.Fatal("unknown command: ", command)
 		}
 		fmt.Println("ok")
 	}
+}
+
+// A fleet publishes the changes of a mesh or a gateway.
+type fleet interface {
+	load()
+	changeEndpoints()
+	changeRoutes()
+	addService()
 }
 
 type mesh struct {
@@ -68,7 +85,7 @@ type group struct {
 	name   string
 }
 
-func (m *mesh) load() {
+func (m *mesh) makeServices() {
 	var clusters, assignments []types.Resource
 	for i := range services + maxAdded {
 		clusters = append(clusters, makeService(i))
@@ -79,6 +96,10 @@ func (m *mesh) load() {
 		}
 	}
 	m.clusters, m.endpoints = peer.NewSet(resource.ClusterType, clusters...), peer.NewSet(resource.EndpointType, assignments...)
+}
+
+func (m *mesh) load() {
+	m.makeServices()
 	listeners, hosts := peer.NewSet(resource.ListenerType, makeListener()), makeHosts(m.routeRevision, m.serviceCount)
 	each(m.groups, func(g group) {
 		m.publishClusters(g)
@@ -95,8 +116,11 @@ func (m *mesh) changeEndpoints() {
 }
 
 func (m *mesh) changeRoutes() {
-	hosts := makeHosts(m.routeRevision, m.serviceCount)
-	each(m.groups, func(g group) { m.publishRoutes(g, hosts) })
+	// Endpoint edits do not wait for this change, so it works on a copy.
+	go func(m mesh) {
+		hosts := makeHosts(m.routeRevision, m.serviceCount)
+		each(m.groups, func(g group) { m.publishRoutes(g, hosts) })
+	}(*m)
 }
 
 func (m *mesh) addService() {

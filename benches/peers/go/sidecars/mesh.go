@@ -22,6 +22,8 @@ import (
 const (
 	services    = 2000
 	maxAdded    = 20
+	common      = 0
+	routeEdit   = 100_000
 	edited      = 1
 	subscribers = 1000
 	others      = services - 3
@@ -65,20 +67,25 @@ type host struct {
 
 func makeHosts(revision, count int) []host {
 	hosts := make([]host, count)
-	for i, service := range names[:count] {
-		message := &route.VirtualHost{}
-		message.ProtoReflect().SetUnknown(marshal(&route.VirtualHost{
-			Name: service, Domains: []string{service},
-			Routes: []*route.Route{{
-				Match: &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}},
-				Action: &route.Route_Route{Route: &route.RouteAction{
-					ClusterSpecifier: &route.RouteAction_Cluster{Cluster: service}, Timeout: peer.Seconds(15 + revision),
-				}},
-			}},
-		}))
-		hosts[i] = host{message, marshal(&route.RouteConfiguration{VirtualHosts: []*route.VirtualHost{message}})}
+	for i := range hosts {
+		hosts[i] = makeHost(i, revision)
 	}
 	return hosts
+}
+
+func makeHost(i, revision int) host {
+	service := names[i]
+	message := &route.VirtualHost{}
+	message.ProtoReflect().SetUnknown(marshal(&route.VirtualHost{
+		Name: service, Domains: []string{service},
+		Routes: []*route.Route{{
+			Match: &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}},
+			Action: &route.Route_Route{Route: &route.RouteAction{
+				ClusterSpecifier: &route.RouteAction_Cluster{Cluster: service}, Timeout: peer.Seconds(15 + revision),
+			}},
+		}},
+	}))
+	return host{message, marshal(&route.RouteConfiguration{VirtualHosts: []*route.VirtualHost{message}})}
 }
 
 // makeRoutes computes the same hash as the library, without encoding the route configuration.

@@ -21,7 +21,7 @@ pub(crate) async fn start(
 node: {{ id: sidecar-0, cluster: g0 }}
 admin: {{ address: {{ socket_address: {{ address: 127.0.0.1, port_value: 0 }} }} }}
 dynamic_resources:
-  ads_config: {{ api_type: {api}, grpc_services: [envoy_grpc: {{ cluster_name: xds }}] }}
+  ads_config: {{ api_type: {api}, set_node_on_first_message_only: true, grpc_services: [envoy_grpc: {{ cluster_name: xds }}] }}
   cds_config: {{ ads: {{}}, initial_fetch_timeout: 0s }}
   lds_config: {{ ads: {{}}, initial_fetch_timeout: 0s }}
 static_resources:
@@ -52,21 +52,31 @@ pub(crate) async fn confirm(
     envoy: &Envoy,
     endpoints: usize,
     routes: usize,
+    route_edits: usize,
     services: usize,
 ) -> Result<(), Error> {
+    let edited_route = routes + route_edits * mesh::ROUTE_EDIT;
     let mut expected = vec![
         format!(r#""port_value":{}"#, mesh::PORT + endpoints),
         format!(r#""timeout":"{}s""#, mesh::TIMEOUT + routes),
+        format!(r#""timeout":"{}s""#, mesh::TIMEOUT + edited_route),
     ];
     if services > mesh::SERVICES {
         let name = resource_name(services - 1);
         expected.push(format!(r#""cluster_name":"{name}""#));
         expected.push(format!(r#""domains":["{name}"]"#));
     }
+    // The whole dump of a gateway takes seconds. `%7C` is the bar between alternatives.
+    let path = format!(
+        "/config_dump?include_eds&name_regex={}%7C.*-{:06}.*%7C.*-{:06}.*",
+        mesh::ROUTES,
+        mesh::EDITED,
+        services - 1
+    );
     // Envoy waits for up to 30 s between its attempts to reconnect.
     let limit = Duration::from_secs(90);
     let has_both = || async {
-        let dump = envoy.json("/config_dump?include_eds").await?.to_string();
+        let dump = envoy.json(&path).await?.to_string();
         let missing = expected.iter().find(|text| !dump.contains(*text));
         ensure(missing.is_none(), format!("no {missing:?}"))
     };

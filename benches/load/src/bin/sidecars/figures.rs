@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::constant::Delays;
 use crate::meter::Measure;
 use crate::setup::Setup;
 
@@ -27,6 +28,7 @@ pub(crate) struct Run {
     pub(crate) idle: Option<Duration>,
     /// The times of the edits during a change of all routes.
     pub(crate) busy_edits: Vec<Duration>,
+    pub(crate) constant: Option<Delays>,
     pub(crate) after_start: Size,
     pub(crate) after_changes: Size,
     pub(crate) after_restart: Option<Size>,
@@ -40,6 +42,9 @@ pub(crate) enum Phase {
     Edit,
     Routes,
     NewService,
+    RouteEdit,
+    /// All edits of the constant endpoint changes together.
+    Constant,
 }
 
 /// One measurement of a phase. All figures but `time` include the server's work after the last ACK.
@@ -50,6 +55,8 @@ pub(crate) struct Cost {
     pub(crate) time: Duration,
     pub(crate) cpu: Duration,
     pub(crate) bytes: usize,
+    /// The bytes that the store has written.
+    pub(crate) written: u64,
     /// 0 unless the run counts them.
     pub(crate) allocations: usize,
 }
@@ -100,13 +107,14 @@ impl Run {
 }
 
 impl Phase {
-    /// In the order of the columns.
-    pub(crate) const ALL: [Self; 5] = [
+    /// The columns of most tables. The constant changes have a table of their own.
+    pub(crate) const COLUMNS: [Self; 6] = [
         Self::Start,
         Self::Restart,
         Self::Edit,
         Self::Routes,
         Self::NewService,
+        Self::RouteEdit,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -116,6 +124,8 @@ impl Phase {
             Self::Edit => "endpoint edit",
             Self::Routes => "change of all routes",
             Self::NewService => "new service",
+            Self::RouteEdit => "edit of one route",
+            Self::Constant => "constant changes",
         }
     }
 }

@@ -1,17 +1,19 @@
-//! The whole product under a mesh of sidecars with a group each, beside go-control-plane with a snapshot for each node. Run it with
+//! The whole product under a mesh of sidecars or a fleet of gateways, beside go-control-plane. Run it with
 //! `cargo xtask sidecars`; `docs/benchmarks.md` explains the tables.
 //!
 //! Both servers are a [`Server`](portolan_load::Server) for the [mesh], with these commands:
 //!
 //! | command | effect |
 //! |---|---|
-//! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes |
+//! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes. For the gateway, the number of edits of one route follows |
 //! | `endpoints E` | changes the endpoints of the edited service |
 //! | `routes R` | changes the routes of all groups; with a further word `urgent`, without debounce and rollout |
+//! | `route N` | makes edit N of one route; only for the gateway |
 //! | `add` | adds a further service to all groups |
 //! | `http` | answers with the address of the fleet page and the metrics; only Portolan |
 //! | `allocations` | answers with the number of allocations so far; only `sidecar-server-counting` |
 
+mod constant;
 mod envoy;
 mod figures;
 mod meter;
@@ -23,7 +25,8 @@ mod tables;
 use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum, value_parser};
-use portolan_load::{Error, mesh};
+use portolan_load::Error;
+use portolan_load::mesh::{self, Layout};
 
 use crate::figures::Row;
 use crate::meter::Measure;
@@ -31,6 +34,8 @@ use crate::setup::{Selection, Setup};
 
 /// The files that a process needs beside its connections.
 const OTHER_FILES: usize = 200;
+/// Each endpoint edit uses the next port.
+const MAX_EDITS: u32 = 50_000;
 
 /// Measures a control plane with connected sidecars.
 #[derive(Debug, Parser)]
@@ -41,8 +46,16 @@ struct Args {
     /// Makes the first sidecar a real Envoy.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
-    #[arg(long, default_value_t = 2000, value_parser = value_parser!(u32).range(2..))]
+    /// Measures a gateway instead of a mesh: the proxies are in two groups, and have all services.
+    #[arg(long)]
+    gateway: bool,
+    /// The number of proxies. With `--gateway`, the default is 500.
+    #[arg(long, visible_alias = "proxies", value_parser = value_parser!(u32).range(2..))]
+    #[arg(default_value_t = 2000, default_value_if("gateway", "true", "500"))]
     sidecars: u32,
+    /// The proxies in each group, for all rows.
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    group_size: Option<u32>,
     /// The rows, such as `go,cache,defaults`. `all@PATH` is the row `all` with another build of `sidecar-server`. Default: each row.
     #[arg(long, value_delimiter = ',', value_name = "ROWS")]
     only: Vec<Selection>,
@@ -55,6 +68,16 @@ struct Args {
     /// The changes of all routes after each start.
     #[arg(long, default_value_t = 2)]
     route_changes: u16,
+    /// The edits of one route after each start of a gateway.
+    #[arg(long, default_value_t = 2, requires = "gateway")]
+    route_edits: u16,
+    /// The duration of the constant endpoint changes. 0 leaves this phase out.
+    #[arg(long, default_value_t = 10)]
+    constant_seconds: u16,
+    /// The endpoint edits per second in that phase. With `--gateway`, the default is 10.
+    #[arg(long, value_parser = value_parser!(u16).range(1..))]
+    #[arg(default_value_t = 5, default_value_if("gateway", "true", "10"))]
+    rate: u16,
     /// The new services after each start. The server of release 0.1.3 can only add one.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u16).range(..=mesh::MAX_ADDED as i64))]
     new_services: u16,
@@ -81,12 +104,46 @@ struct Args {
     verbose: bool,
 }
 
+impl Args {
+    fn layout(&self) -> Layout {
+        if self.gateway {
+            Layout::Gateway
+        } else {
+            Layout::Mesh
+        }
+    }
+
+    fn group_size(&self, setup: Setup) -> usize {
+        match self.group_size {
+            Some(size) => size as usize,
+            None if self.gateway => self.sidecars.div_ceil(2) as usize,
+            None => setup.group_size(),
+        }
+    }
+
+    /// The number of proxies that have the edited service.
+    fn subscribers(&self, setup: Setup) -> usize {
+        let size = self.group_size(setup);
+        let groups = (0..self.sidecars as usize).map(|proxy| proxy - proxy % size);
+        groups
+            .filter(|&group| self.layout().has_edited(group))
+            .count()
+    }
+
+    fn constant_edits(&self) -> u32 {
+        u32::from(self.rate) * u32::from(self.constant_seconds)
+    }
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
     let mut args = Args::parse();
     if args.quick {
         args.starts = 1;
         args.skip_allocations = true;
+    }
+    if args.constant_edits() + u32::from(args.edits) > MAX_EDITS {
+        return Err(format!("a start can have at most {MAX_EDITS} endpoint edits").into());
     }
     check_open_files(args.sidecars as usize + OTHER_FILES)?;
     let mut rows = select_rows(&args)?;
@@ -97,15 +154,21 @@ async fn main() -> Result<(), Error> {
 }
 
 fn select_rows(args: &Args) -> Result<Vec<Row>, Error> {
+    let is_possible = |setup: Setup| !(args.gateway && setup.is_only_for_mesh());
     let mut selections = args.only.clone();
     if selections.is_empty() {
-        let setups = Setup::value_variants().iter();
+        let setups = Setup::value_variants()
+            .iter()
+            .filter(|&&setup| is_possible(setup));
         selections.extend(setups.map(|&setup| Selection::from(setup)));
     }
     let own_server = std::env::current_exe()?.with_file_name("sidecar-server");
     let mut rows = Vec::new();
     for Selection { setup, program } in selections {
         let name = setup.name();
+        if !is_possible(setup) {
+            return Err(format!("a gateway has no row `{name}`").into());
+        }
         if let Some(program) = program {
             let name = format!("{name}: {}", program.display());
             rows.push(Row::new(name, setup, program));

@@ -24,6 +24,8 @@ pub(crate) struct Reading {
     pub(crate) allocations: usize,
     /// The bytes that the sidecars have received.
     pub(crate) bytes: usize,
+    /// The bytes that the store has written.
+    pub(crate) written: u64,
 }
 
 impl Reading {
@@ -34,6 +36,7 @@ impl Reading {
             cpu: CpuTime::default(),
             allocations: 0,
             bytes,
+            written: 0,
         })
     }
 
@@ -47,6 +50,7 @@ impl Reading {
             cpu: server.cpu_time()?,
             allocations,
             bytes,
+            written: server.written_to_store()?,
         })
     }
 }

@@ -38,8 +38,8 @@ impl Operator {
         })
     }
 
-    /// Waits until a group serves its model without a rollout. All groups share their rollout, and the list of all of them would
-    /// cost the server more than some phases.
+    /// Waits until a group serves its model without a rollout. The rollouts of all groups end at about the same time, and the list of
+    /// all groups would cost the server more than some phases.
     pub(crate) async fn until_concluded(&self, group: &str) -> Result<(), Error> {
         let Some(address) = self.api else {
             return Ok(());

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use portolan::server::Variant;
 use portolan_harness::Envoy;
-use portolan_load::mesh::{COMMON, EDITED, SERVICES, SUBSCRIBERS};
+use portolan_load::mesh::{COMMON, EDITED, SERVICES};
 use portolan_load::{Certificates, Error, MeshChange, Server, Sidecars};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
+use crate::constant::Schedule;
 use crate::figures::{Cost, Phase, Row, Run, Size};
 use crate::meter::{Measure, Reading, until_at_rest};
 use crate::operator::Operator;
@@ -25,7 +26,10 @@ pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<
     let certificates = Certificates::new()?;
     let state = TempDir::new()?;
     let program = row.program(measure);
-    let arguments = row.setup.arguments(certificates.directory(), state.path());
+    let mut arguments = row.setup.arguments(certificates.directory(), state.path());
+    if args.gateway {
+        arguments.push("--gateway".to_owned());
+    }
     let mut run = Run::default();
 
     let before = Reading::before_start(0)?;
@@ -44,6 +48,9 @@ pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<
         mesh.settle(&server, &operator).await?;
     }
     mesh.measure_changes(&server, &operator, &mut run).await?;
+    if args.constant_seconds > 0 && measure == Measure::CpuTime {
+        mesh.change_constantly(&server, &operator, &mut run).await?;
+    }
     if args.extras && measure == Measure::CpuTime {
         run.busy_edits = mesh.edit_during_change(&server).await?;
         mesh.settle(&server, &operator).await?;
@@ -102,6 +109,7 @@ struct Mesh<'a> {
     /// The current revisions.
     endpoints: Cell<usize>,
     routes: Cell<usize>,
+    route_edits: Cell<usize>,
     /// The current number of services.
     services: Cell<usize>,
 }
@@ -127,17 +135,25 @@ impl<'a> Mesh<'a> {
             Variant::Delta
         };
         let numbers = usize::from(envoy.is_some())..args.sidecars as usize;
-        let group_size = row.setup.group_size();
+        let group_size = args.group_size(row.setup);
         Ok(Self {
             args,
             row,
             measure,
             all: numbers.len(),
-            subscribers: numbers.end.min(SUBSCRIBERS) - numbers.start,
-            sidecars: Sidecars::start(address, numbers, group_size, variant, Some(certificates)),
+            subscribers: args.subscribers(row.setup) - numbers.start,
+            sidecars: Sidecars::start(
+                address,
+                numbers,
+                group_size,
+                args.layout(),
+                variant,
+                Some(certificates),
+            ),
             envoy,
             endpoints: Cell::new(0),
             routes: Cell::new(0),
+            route_edits: Cell::new(0),
             services: Cell::new(SERVICES),
         })
     }
@@ -145,12 +161,15 @@ impl<'a> Mesh<'a> {
     /// Gives a new server its model, and waits until all sidecars have ACKed it.
     async fn load(&self, server: &Server) -> Result<Operator, Error> {
         let sidecars = self.args.sidecars;
-        let size = self.row.setup.group_size();
+        let size = self.args.group_size(self.row.setup);
         let services = self.services.get();
         let endpoints = self.endpoints.get();
         let routes = self.routes.get();
         let operator = Operator::start(self.row.setup, server).await?;
-        let command = format!("load {sidecars} {size} {services} {endpoints} {routes}");
+        let mut command = format!("load {sidecars} {size} {services} {endpoints} {routes}");
+        if self.args.gateway {
+            command += &format!(" {}", self.route_edits.get());
+        }
         let change = MeshChange::Endpoints(COMMON, endpoints);
         self.change(server, &command, change, self.all).await?;
         self.acked(MeshChange::Routes(routes), self.all).await?;
@@ -171,7 +190,11 @@ impl<'a> Mesh<'a> {
         operator: &Operator,
         run: &mut Run,
     ) -> Result<(), Error> {
-        for _ in 0..self.args.edits {
+        for number in 0..self.args.edits {
+            if number > 0 {
+                // The store would otherwise write this edit after the end of its measurement.
+                sleep(self.row.setup.write_delay()).await;
+            }
             let edit = self.phase(Phase::Edit, server, operator, self.edit(server));
             run.costs.push(edit.await?);
         }
@@ -185,6 +208,37 @@ impl<'a> Mesh<'a> {
             let service = self.phase(Phase::NewService, server, operator, change);
             run.costs.push(service.await?);
         }
+        if self.args.gateway {
+            for _ in 0..self.args.route_edits {
+                let edit = self.phase(Phase::RouteEdit, server, operator, self.edit_route(server));
+                run.costs.push(edit.await?);
+            }
+        }
+        Ok(())
+    }
+
+    async fn change_constantly(
+        &self,
+        server: &Server,
+        operator: &Operator,
+        run: &mut Run,
+    ) -> Result<(), Error> {
+        let first = self.endpoints.get() + 1;
+        let last = self.endpoints.get() + self.args.constant_edits() as usize;
+        self.endpoints.set(last);
+        let before = self.read(server).await?;
+        let began = Instant::now();
+        let schedule = Schedule::new(first..=last, self.args.rate);
+        schedule.send_to(server).await?;
+        self.acked(MeshChange::Endpoints(EDITED, last), self.subscribers)
+            .await?;
+        let time = began.elapsed();
+        // The cost includes the postponed writes.
+        sleep(self.row.setup.write_delay()).await;
+        self.settle(server, operator).await?;
+        run.costs
+            .push(self.cost(Phase::Constant, server, &before, time).await?);
+        run.constant = schedule.delays(&self.sidecars);
         Ok(())
     }
 
@@ -230,6 +284,14 @@ impl<'a> Mesh<'a> {
         let revision = self.routes.get();
         let command = format!("routes {revision}{suffix}");
         self.change(server, &command, MeshChange::Routes(revision), self.all)
+            .await
+    }
+
+    async fn edit_route(&self, server: &Server) -> Result<Duration, Error> {
+        self.route_edits.update(|edits| edits + 1);
+        let edits = self.route_edits.get();
+        let command = format!("route {edits}");
+        self.change(server, &command, MeshChange::RouteEdits(edits), self.all)
             .await
     }
 
@@ -279,7 +341,7 @@ impl<'a> Mesh<'a> {
     /// After the last ACK, waits until the rollout has concluded and the server is at rest.
     async fn settle(&self, server: &Server, operator: &Operator) -> Result<(), Error> {
         let last_sidecar = self.args.sidecars as usize - 1;
-        let last_group = last_sidecar - last_sidecar % self.row.setup.group_size();
+        let last_group = last_sidecar - last_sidecar % self.args.group_size(self.row.setup);
         let group = format!("g{last_group}");
         let concluded = timeout(TIMEOUT, operator.until_concluded(&group)).await;
         concluded.map_err(|_| "the rollout has not concluded")??;
@@ -300,6 +362,7 @@ impl<'a> Mesh<'a> {
             time,
             cpu: after.cpu.since(&before.cpu),
             bytes: after.bytes - before.bytes,
+            written: after.written - before.written,
             allocations: after.allocations - before.allocations,
         };
         if self.args.verbose {
@@ -329,6 +392,13 @@ impl<'a> Mesh<'a> {
             return Ok(());
         };
         let services = self.services.get();
-        envoy::confirm(envoy, self.endpoints.get(), self.routes.get(), services).await
+        envoy::confirm(
+            envoy,
+            self.endpoints.get(),
+            self.routes.get(),
+            self.route_edits.get(),
+            services,
+        )
+        .await
     }
 }

@@ -28,13 +28,15 @@ pub(crate) enum Setup {
     AllUnshared,
     /// All features, with 20 sidecars in each group.
     Groups,
+    /// As `groups`, with `Sharing::AllGroups`.
+    OneRollout,
 }
 
 impl Setup {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Go => "go-control-plane",
-            Self::GoGroups => "go-control-plane, 20 sidecars in each group",
+            Self::GoGroups => "go-control-plane, shared groups",
             Self::Cache => "Portolan, only cache and server",
             Self::DefaultsUnshared => "Portolan, defaults, unshared hosts",
             Self::Defaults => "Portolan, defaults",
@@ -45,7 +47,8 @@ impl Setup {
             Self::Metrics => "+ metrics",
             Self::All => "+ fleet page (all features)",
             Self::AllUnshared => "all features, unshared hosts",
-            Self::Groups => "all features, 20 sidecars in each group",
+            Self::Groups => "all features, shared groups",
+            Self::OneRollout => "all features, shared groups, one rollout",
         }
     }
 
@@ -53,10 +56,18 @@ impl Setup {
         matches!(self, Self::Go | Self::GoGroups)
     }
 
-    /// The number of sidecars in each group.
+    pub(crate) const fn is_only_for_mesh(self) -> bool {
+        self.is_unshared() || self.group_size() > 1
+    }
+
+    const fn is_unshared(self) -> bool {
+        matches!(self, Self::DefaultsUnshared | Self::AllUnshared)
+    }
+
+    /// The default number of sidecars in each group of a mesh.
     pub(crate) const fn group_size(self) -> usize {
         match self {
-            Self::GoGroups | Self::Groups => 20,
+            Self::GoGroups | Self::Groups | Self::OneRollout => 20,
             _ => 1,
         }
     }
@@ -72,16 +83,21 @@ impl Setup {
         Duration::from_millis(if self >= Self::Store { 1000 } else { 250 })
     }
 
+    /// The time by which the store can postpone the write of an endpoint edit.
+    pub(crate) fn write_delay(self) -> Duration {
+        Duration::from_secs(if self >= Self::Store { 5 } else { 0 })
+    }
+
     /// The arguments of the server, with the directories for its certificates and its store.
     pub(crate) fn arguments(self, certificates: &Path, state: &Path) -> Vec<String> {
         let store = format!("--store={}", state.join("state.db").display());
-        let is_unshared = matches!(self, Self::DefaultsUnshared | Self::AllUnshared);
         let flags = [
             ("--cache-only", self == Self::Cache),
-            ("--unshared", is_unshared),
+            ("--unshared", self.is_unshared()),
             ("--checks", self >= Self::Checks),
             (&store, self >= Self::Store),
             ("--rollouts", self >= Self::Rollouts),
+            ("--one-rollout", self == Self::OneRollout),
             // The API of the page reports the end of a rollout. The page itself is only open in `all`.
             ("--page", self >= Self::Rollouts),
             ("--quarantine", self >= Self::Quarantine),

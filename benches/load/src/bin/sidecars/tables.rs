@@ -1,26 +1,22 @@
 use std::time::Duration;
 
-use portolan_load::mesh::SUBSCRIBERS;
-
 use crate::Args;
 use crate::figures::{Phase, Row, Run, median};
+use crate::setup::Setup;
 
 /// Prints the medians. The difference between two rows is the cost of a feature.
 pub(crate) fn print(rows: &[Row], args: &Args) {
-    let sidecars_in = |phase| match phase {
-        Phase::Edit => f64::from(args.sidecars).min(SUBSCRIBERS as f64),
+    let sidecars_in = |row: &Row, phase| match phase {
+        Phase::Edit => args.subscribers(row.setup) as f64,
         _ => f64::from(args.sidecars),
     };
     phase_table("CPU time, divided by Go's", rows, |row, phase| {
-        let group_size = row.setup.group_size();
-        let is_peer = |other: &&Row| other.setup.is_go() && other.setup.group_size() == group_size;
-        let peer = rows.iter().find(is_peer)?;
-        Some(format!("{:.2}", row.cpu(phase)? / peer.cpu(phase)?))
+        ratio_to_go(row, phase, rows, args)
     });
     phase_table("CPU time", rows, |row, phase| row.cpu(phase).map(time));
     let title = "CPU time for each sidecar in µs, and its range";
     phase_table(title, rows, |row, phase| {
-        let micros = |seconds: f64| (seconds * 1e6 / sidecars_in(phase)).round();
+        let micros = |seconds: f64| (seconds * 1e6 / sidecars_in(row, phase)).round();
         let middle = micros(row.cpu(phase)?);
         let least = micros(row.costs(phase).map(|cost| cost.cpu).min()?.as_secs_f64());
         let most = micros(row.costs(phase).map(|cost| cost.cpu).max()?.as_secs_f64());
@@ -29,7 +25,7 @@ pub(crate) fn print(rows: &[Row], args: &Args) {
     phase_table("allocations for each sidecar", rows, |row, phase| {
         let costs = row.counted.as_ref()?.costs_of(phase);
         let allocations = median(costs.map(|cost| cost.allocations as f64))?;
-        Some(format!("{:.0}", allocations / sidecars_in(phase)))
+        Some(format!("{:.0}", allocations / sidecars_in(row, phase)))
     });
     phase_table("time to the last ACK", rows, |row, phase| {
         median_time(row.costs(phase).map(|cost| cost.time))
@@ -37,8 +33,45 @@ pub(crate) fn print(rows: &[Row], args: &Args) {
     phase_table("bytes sent", rows, |row, phase| {
         median(row.costs(phase).map(|cost| cost.bytes as f64)).map(bytes)
     });
+    phase_table("bytes written to the store", rows, |row, phase| {
+        written(row, phase).map(bytes)
+    });
+    print_constant_changes(rows, args);
     print_further_times(rows);
     print_sizes(rows);
+}
+
+fn ratio_to_go(row: &Row, phase: Phase, rows: &[Row], args: &Args) -> Option<String> {
+    let group_size = args.group_size(row.setup);
+    let is_peer = |other: &&Row| other.setup.is_go() && args.group_size(other.setup) == group_size;
+    let peer = rows.iter().find(is_peer)?;
+    Some(format!("{:.2}", row.cpu(phase)? / peer.cpu(phase)?))
+}
+
+/// `None` without a store.
+fn written(row: &Row, phase: Phase) -> Option<f64> {
+    if row.setup < Setup::Store {
+        return None;
+    }
+    median(row.costs(phase).map(|cost| cost.written as f64))
+}
+
+fn print_constant_changes(rows: &[Row], args: &Args) {
+    let rate = args.rate;
+    let head = format!(
+        "{rate} endpoint edits per second | CPU time for each | divided by Go's | delay: median | p99 | written to the store for each"
+    );
+    let edits = f64::from(args.constant_edits());
+    table(&head, rows, |row| {
+        let delays = row.timed.iter().filter_map(|run| run.constant);
+        vec![
+            row.cpu(Phase::Constant).map(|total| time(total / edits)),
+            ratio_to_go(row, Phase::Constant, rows, args),
+            median_time(delays.clone().map(|delays| delays.median)),
+            median_time(delays.map(|delays| delays.p99)),
+            written(row, Phase::Constant).map(|total| bytes(total / edits)),
+        ]
+    });
 }
 
 fn print_further_times(rows: &[Row]) {
@@ -74,11 +107,14 @@ fn print_sizes(rows: &[Row]) {
     });
 }
 
-/// Prints a table with a column for each phase.
+/// Prints a table with a column for each phase that has a figure.
 fn phase_table(title: &str, rows: &[Row], cell: impl Fn(&Row, Phase) -> Option<String>) {
-    let head = format!("{title} | {}", Phase::ALL.map(Phase::name).join(" | "));
+    let mut phases = Phase::COLUMNS.to_vec();
+    phases.retain(|&phase| rows.iter().any(|row| cell(row, phase).is_some()));
+    let names: Vec<_> = phases.iter().map(|phase| phase.name()).collect();
+    let head = format!("{title} | {}", names.join(" | "));
     table(&head, rows, |row| {
-        Phase::ALL.map(|phase| cell(row, phase)).into()
+        phases.iter().map(|&phase| cell(row, phase)).collect()
     });
 }
 
