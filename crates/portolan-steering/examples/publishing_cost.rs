@@ -13,7 +13,7 @@ use portolan_core::{NodeId, ResourceBuilder, Snapshot, SnapshotWriter};
 use portolan_resources::{TypedResource, build};
 use portolan_steering::{DiskStore, Steering};
 
-/// Enough for two rewrites of the log on the disk.
+/// So many changes of clusters cause two rewrites of the log on the disk. Most changes of endpoints do not reach the log.
 const CHANGES: u16 = 2100;
 
 fn endpoints(number: usize, port: u16) -> ResourceBuilder {

@@ -26,7 +26,7 @@ use super::stored_resource::{RestoredResources, StoredResource};
 /// The number of remembered ids at which [`KnownContents`] starts again.
 const MAX_KNOWN: usize = 1 << 19;
 
-pub(super) type Fault = Box<dyn Error + Send + Sync>;
+pub(crate) type Fault = Box<dyn Error + Send + Sync>;
 
 pub(crate) type ContentIds = HashSet<ContentId, FastHasher>;
 
@@ -84,7 +84,7 @@ struct KnownResource {
 
 impl KnownContents {
     /// Like [`add`](Self::add), but refuses a secret. Only a resource that the store lacks is searched for one.
-    pub(super) fn add_unless(
+    pub(crate) fn add_unless(
         &mut self,
         resource: &Resource,
         is_secret: fn(&Resource) -> bool,
@@ -231,7 +231,7 @@ impl<'a> ContentReader<'a> {
         self.resources.get(&id)
     }
 
-    pub(super) fn resource(&mut self, url: &TypeUrl, id: ContentId) -> Result<Resource, Fault> {
+    pub(crate) fn resource(&mut self, url: &TypeUrl, id: ContentId) -> Result<Resource, Fault> {
         // A content has no type, so resources of two types can have the same one.
         if let Some(known) = self.resources.get(&id)
             && known.type_url() == url

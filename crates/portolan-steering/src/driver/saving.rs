@@ -11,7 +11,7 @@ use super::state::Driver;
 use crate::archive::Secrets;
 use crate::driver::stores::RETRY;
 use crate::group::Group;
-use crate::store::{Removal, Save};
+use crate::store::{Cause, Removal, Save};
 
 impl Driver {
     pub(crate) fn set_model(&self, snapshot: Snapshot) -> Published {
@@ -25,18 +25,27 @@ impl Driver {
         let before = group.generation;
         let previous = group.newest_model().map(|model| model.id);
         let is_first = !group.is_live() && !group.is_staging();
+        let is_urgent = snapshot.is_urgent();
         let id = group.set_model(snapshot, disk.is_some());
         if !is_first && previous != Some(id) {
             self.stores.has_new_config.store(true, Ordering::Relaxed);
         }
         let mut error = None;
         if let Some(disk) = disk {
-            let number = self.save(&mut group, Removal::Unused);
+            // An urgent model can complete a rollout.
+            let is_edit = !is_first && previous == Some(id) && !is_urgent && !group.is_unsaved;
+            let now = self.settings.clock.elapsed();
+            let cause = if is_edit && group.postponement.try_postpone(now) {
+                Cause::Edit
+            } else {
+                Cause::Change
+            };
+            let number = self.save(&mut group, Removal::Unused, cause);
             drop(group);
             disk.wait(&self.receipt, number);
             group = self.group();
             error = self.follow_disk(&mut group).0;
-            if group.is_writing() {
+            if group.is_writing() || cause == Cause::Edit {
                 self.needs_save.notify_one();
             }
         } else {
@@ -65,7 +74,7 @@ impl Driver {
                 && !(removal == Removal::Unused && group.is_live() && group.park());
             is_cleared.then(|| {
                 group.clear();
-                self.save(group, removal)
+                self.save(group, removal, Cause::Change)
             })
         });
         if let Some((disk, number)) = self.stores.disk.as_ref().zip(number) {
@@ -81,7 +90,7 @@ impl Driver {
                 return None;
             }
             group.end();
-            Some(self.save(group, Removal::Revoked))
+            Some(self.save(group, Removal::Revoked, Cause::Change))
         });
         // The record of the group must lose its secrets too.
         if write.is_some() && self.stores.secrets != Secrets::Omit {
@@ -104,10 +113,10 @@ impl Driver {
                 let is_due = if group.disk_error.is_some() {
                     now >= retry
                 } else {
-                    group.needs_write()
+                    group.needs_write() || group.postponement.due().is_some_and(|due| due <= now)
                 };
                 if is_due && !group.is_writing() && group.newest_model().is_some() {
-                    self.save(&mut group, Removal::Unused);
+                    self.save_pending(&mut group);
                     retry = now + RETRY;
                 }
                 if model != group.archive.model().map(|model| model.snapshot.id()) {
@@ -115,7 +124,10 @@ impl Driver {
                     self.wake();
                 }
                 let is_failing = group.disk_error.is_some() && !group.is_writing() && retry > now;
-                (error, deadline.or_else(|| is_failing.then_some(retry)))
+                let deadline = deadline.or_else(|| is_failing.then_some(retry));
+                // An overdue write waits for the end of the current one, or for the retry.
+                let postponed = group.postponement.due().filter(|due| *due > now);
+                (error, deadline.into_iter().chain(postponed).min())
             };
             self.log_disk_error(error);
             tokio::select! {
@@ -127,12 +139,27 @@ impl Driver {
         }
     }
 
+    /// Starts a write for which no publisher waits.
+    fn save_pending(&self, group: &mut Group) {
+        let cause = if group.is_unsaved || group.disk_error.is_some() {
+            Cause::Change
+        } else {
+            Cause::Postponed
+        };
+        self.save(group, Removal::Unused, cause);
+    }
+
     /// Starts a write, and returns its number. The lock of the group orders the writes.
-    fn save(&self, group: &mut Group, removal: Removal) -> u64 {
+    fn save(&self, group: &mut Group, removal: Removal, cause: Cause) -> u64 {
         let Some(disk) = &self.stores.disk else {
             return 0;
         };
         let (number, mut archive) = group.begin_write();
+        if cause != Cause::Edit {
+            group
+                .postponement
+                .archive_written(self.settings.clock.elapsed());
+        }
         if group.has_ended() {
             // The disk deletes an archive without a model. A restart would otherwise serve the group again.
             archive.history.clear();
@@ -143,6 +170,7 @@ impl Driver {
                 archive,
                 secrets: self.stores.secrets,
                 removal,
+                cause,
                 number,
                 receipt: Arc::clone(&self.receipt),
             },
@@ -167,13 +195,15 @@ impl Driver {
     }
 }
 
-/// An orderly stop writes the steps of a shared rollout. The disk finishes its writes before it closes.
+/// An orderly stop writes a postponed archive, and the steps of a shared rollout. The disk finishes its writes before it closes.
 impl Drop for Driver {
     fn drop(&mut self) {
         let mut group = self.group();
         // A restored group must not write: another process that shares the file may have stored a newer model.
-        if group.is_unsaved && group.is_live() && group.newest_model().is_some() {
-            self.save(&mut group, Removal::Unused);
+        let has_own_changes =
+            (group.is_unsaved && group.is_live()) || group.postponement.due().is_some();
+        if has_own_changes && group.newest_model().is_some() {
+            self.save_pending(&mut group);
         }
     }
 }

@@ -50,12 +50,14 @@
 //! | `quarantine/` | searches, votes, and the end of a quarantine |
 //! | `fleet/` | the group in a shared rollout or a rollback of all groups |
 //! | `reports/` | the status, the holds and the warnings |
+//! | `postponement` | the writes of constant endpoint changes |
 //! | `staging`, `retention`, `restored_rollout` | slow disks; groups without nodes; a rollout from the disk whose nodes do not return |
 
 mod events;
 mod fleet;
 mod node_group;
 mod offers;
+mod postponement;
 mod quarantine;
 mod reports;
 mod restored_rollout;

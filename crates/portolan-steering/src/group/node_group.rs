@@ -11,6 +11,7 @@ use super::fleet::membership::Membership;
 use super::fleet::summary::GroupSummary;
 use super::offers::arrivals::{self, Arrivals};
 use super::offers::waking::Waking;
+use super::postponement::Postponement;
 use super::quarantine::{self, GroupQuarantine, second_try, votes};
 use super::reports::notices::{Notice, Notices};
 use super::restored_rollout::RestoredRollout;
@@ -42,6 +43,7 @@ pub(crate) struct Group {
     pub(super) notices: Notices,
 
     pub(super) staging: Staging,
+    pub(crate) postponement: Postponement,
     /// The target of the rollout in the last write.
     pub(super) written_rollout: Option<ConfigId>,
     pub(crate) disk_error: Notice,
@@ -73,6 +75,7 @@ impl Group {
             retention: Retention::new(&state),
             notices: Notices::default(),
             staging: Staging::new(write_wait),
+            postponement: Postponement::default(),
             written_rollout: None,
             disk_error: None,
             waking: Waking::default(),

@@ -51,8 +51,20 @@ pub(crate) struct Save {
     pub(crate) archive: Archive,
     pub(crate) secrets: Secrets,
     pub(crate) removal: Removal,
+    pub(crate) cause: Cause,
     pub(crate) number: u64,
     pub(crate) receipt: Arc<Receipt>,
+}
+
+/// The reason for a write. It allows the disk to write less than the whole archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Anything may have changed.
+    Change,
+    /// The model has the configuration of the previous write, and the rest of the archive can wait.
+    Edit,
+    /// Nothing has changed since the last [`Edit`](Self::Edit), but the rest of the archive is now due.
+    Postponed,
 }
 
 /// The reason for the deletion of an archive.

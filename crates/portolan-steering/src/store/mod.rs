@@ -11,7 +11,7 @@ mod memory;
 mod moving;
 mod records;
 
-pub(crate) use self::archive_store::{ArchiveStore, Receipt, Removal, Save};
+pub(crate) use self::archive_store::{ArchiveStore, Cause, Receipt, Removal, Save};
 pub use self::decision_store::{DecisionStore, StoreError, StoreFuture};
 #[cfg(feature = "disk")]
 pub use self::disk::DiskStore;

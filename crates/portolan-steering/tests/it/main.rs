@@ -7,6 +7,7 @@ mod crash;
 mod declared_types;
 mod disk;
 mod disk_contents;
+mod disk_endpoints;
 mod disk_faults;
 mod disk_repair;
 mod disk_secrets;

@@ -10,7 +10,9 @@ use std::time::Instant;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension, Statement};
 
+use super::overlay;
 use super::schema::{self, FORMAT};
+use super::statements::Statements;
 use crate::archive::{Content, ContentId, ContentIds, KnownContents, contents_of};
 
 /// The least growth in bytes between two sweeps.
@@ -96,9 +98,10 @@ impl Contents {
         self.next_room = self.room;
     }
 
-    /// Deletes the contents that no log refers to. Returns the bytes of the logs and the remaining contents.
+    /// Deletes the contents that no log or overlay refers to. Returns the bytes of the logs and the remaining contents.
     fn sweep(&mut self, transaction: &Connection) -> rusqlite::Result<usize> {
         let mut used = ContentIds::default();
+        used.extend(overlay::used_contents(&mut Statements::new(transaction))?);
         let mut used_bytes = 0;
         let mut logs = transaction.prepare("SELECT data FROM logs")?;
         let mut rows = logs.query([])?;

@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::contents::Contents;
 use super::files::Files;
 use super::log::{self, Log};
+use super::overlay;
 use super::restore::Restoration;
 use super::schema;
 use super::statements::Statements;
@@ -99,7 +100,7 @@ impl Database {
         // After the transaction it would be too late: a retry would read its own write, and take it as stored.
         if let Err(error) = self.files.check() {
             for write in writes {
-                write.answer(Err(error.clone()));
+                self.fail(write, error.clone());
             }
             return;
         }
@@ -135,10 +136,19 @@ impl Database {
                     {
                         self.logs.remove(group);
                     }
-                    write.answer(Err(describe(&error)));
+                    self.fail(write, describe(&error));
                 }
             }
         }
+    }
+
+    fn fail(&mut self, write: Write, error: String) {
+        if let Write::Save(group, _) = &write
+            && let Some(log) = self.logs.get_mut(group)
+        {
+            log.failed();
+        }
+        write.answer(Err(error));
     }
 
     /// The work of each [`HEARTBEAT`]. The writes of the groups report the same errors, and the next call tries again.
@@ -262,13 +272,7 @@ impl Database {
                         restored.unwrap_or_else(|| Log::new(save.secrets))
                     });
                     let contents = &mut self.contents.known;
-                    log.write(
-                        &mut statements,
-                        group,
-                        &save.archive,
-                        save.secrets,
-                        contents,
-                    )?;
+                    log.save(&mut statements, group, save, contents)?;
                     has_logs = true;
                     if let Some(process) = self.process.filter(|_| log.is_first_write()) {
                         statements
@@ -331,6 +335,7 @@ fn remove(
             return Ok(false);
         }
     }
+    overlay::delete(&mut statements, group)?;
     log::delete(&mut statements, group).map(|()| true)
 }
 

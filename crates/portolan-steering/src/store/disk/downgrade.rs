@@ -62,6 +62,8 @@ fn convert(connection: &mut Connection) -> Result<(), Box<dyn Error + Send + Syn
             log::replace(&transaction, &group, &rows.entries, &rows.index)?;
         }
     }
-    transaction.execute_batch("DROP TABLE contents; PRAGMA user_version = 1")?;
+    transaction.execute_batch(
+        "DROP TABLE contents; DROP TABLE IF EXISTS overlays; PRAGMA user_version = 1",
+    )?;
     Ok(transaction.commit()?)
 }

@@ -1,14 +1,15 @@
 //! The rows of a group: a log of encoded sets in `logs`, and an index with a checksum over both in `archives`.
 
-use portolan_core::{EntryForm, Resource};
+use portolan_core::{EntryForm, Resource, Snapshot};
 use rusqlite::{Connection, OptionalExtension};
 
+use super::overlay;
 use super::statements::Statements;
 use crate::archive::{
     Archive, ContentReader, Encoder, KnownContents, Secrets, contents_of, decode_with,
 };
 use crate::configuration::digest;
-use crate::store::StoreError;
+use crate::store::{Cause, Save, StoreError};
 
 /// A log is rewritten when it has this many entries, or has grown by its first entry plus [`SLACK`] bytes. An entry counts with
 /// the resources that it refers to, because it keeps them in the file.
@@ -29,6 +30,9 @@ pub(super) struct Log {
     /// The checksums of all entries, without and with the newest index.
     chain: i64,
     next_checksum: i64,
+    /// The model in the index that this process has committed, and in the newest index. An overlay needs the former.
+    indexed: Option<Snapshot>,
+    next_indexed: Option<Snapshot>,
 }
 
 struct Entry {
@@ -57,6 +61,8 @@ impl Log {
             room: SLACK,
             chain: 0,
             next_checksum: 0,
+            indexed: None,
+            next_indexed: None,
         }
     }
 
@@ -101,8 +107,40 @@ impl Log {
         !self.has_committed
     }
 
-    /// Writes an archive within a transaction. Call [`committed`](Self::committed) after its end.
-    pub(super) fn write(
+    /// Writes an archive, or only its overlay, within a transaction. Call [`committed`](Self::committed) or [`failed`](Self::failed)
+    /// after its end.
+    pub(super) fn save(
+        &mut self,
+        statements: &mut Statements<'_>,
+        group: &str,
+        save: &Save,
+        contents: &mut KnownContents,
+    ) -> rusqlite::Result<()> {
+        let model = save.archive.model().map(|model| &model.snapshot);
+        if save.cause != Cause::Change
+            && let Some((indexed, model)) = self.indexed.as_ref().zip(model)
+        {
+            let is_own = checksum(statements, group)? == self.checksum;
+            if save.cause == Cause::Postponed && !is_own {
+                // Another process has written the group after our last edit, and may have a newer model.
+                return Ok(());
+            }
+            if save.cause == Cause::Edit
+                && is_own
+                && let Some(checksum) = self.checksum
+                && let Some(ids) = overlay::encode(indexed, model, contents)
+            {
+                return overlay::put(statements, group, checksum, &ids);
+            }
+        }
+        self.indexed = None;
+        overlay::delete(statements, group)?;
+        self.write(statements, group, &save.archive, save.secrets, contents)?;
+        self.next_indexed = model.cloned();
+        Ok(())
+    }
+
+    fn write(
         &mut self,
         statements: &mut Statements<'_>,
         group: &str,
@@ -147,6 +185,12 @@ impl Log {
         self.written += std::mem::take(&mut self.unwritten).len();
         self.checksum = Some(self.next_checksum);
         self.has_committed = true;
+        self.indexed.clone_from(&self.next_indexed);
+    }
+
+    /// The next write must include this one, so it cannot be an overlay.
+    pub(super) fn failed(&mut self) {
+        self.indexed = None;
     }
 }
 
@@ -260,7 +304,7 @@ fn chain_of(entries: &[Vec<u8>]) -> i64 {
 }
 
 /// Continues a checksum. SQLite does not detect damage within values.
-fn link(chain: i64, part: &[u8]) -> i64 {
+pub(super) fn link(chain: i64, part: &[u8]) -> i64 {
     digest([&chain.to_le_bytes(), part]).cast_signed()
 }
 

@@ -6,6 +6,7 @@ mod database;
 mod downgrade;
 mod files;
 mod log;
+mod overlay;
 mod repair;
 mod restore;
 mod salvage;

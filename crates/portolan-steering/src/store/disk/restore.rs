@@ -2,10 +2,12 @@
 
 use std::collections::HashMap;
 
+use portolan_core::LogLimit;
 use rusqlite::Connection;
 
 use super::contents::{self, Contents};
 use super::log::{self, Log};
+use super::overlay;
 use super::statements::Statements;
 use crate::archive::{Archive, ContentReader};
 
@@ -56,7 +58,15 @@ impl Restoration {
         let rows = log::read(statements, group).map_err(|error| error.to_string())?;
         let rows = rows.ok_or("the checksum of the stored publications is wrong")?;
         self.checksums.insert(group.to_owned(), rows.checksum);
-        let (archive, log) = Log::restore(&rows, reader).map_err(|error| error.to_string())?;
+        let (mut archive, log) = Log::restore(&rows, reader).map_err(|error| error.to_string())?;
+        if let Err(error) = overlay::restore(statements, group, rows.checksum, &mut archive, reader)
+        {
+            tracing::warn!(
+                group = LogLimit::cut(group),
+                error = LogLimit::cut(error),
+                "the stored endpoints lack the changes of their last seconds"
+            );
+        }
         if let Some(log) = log {
             self.logs.insert(group.to_owned(), log);
         }

@@ -130,8 +130,8 @@ impl DiskStore {
         .with_max_size(1 << 30)
     }
 
-    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. Nothing is lost. The next
-    /// write of 0.1.3 or later converts the file back.
+    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. After an orderly stop, nothing is lost.
+    /// After a crash, the endpoints can lose the changes of the last 5 s. The next write of 0.1.3 or later converts the file back.
     ///
     /// In format 1, each group has a copy of its resources, so the file grows if groups share them. If the disk has no room for
     /// the last step, a part of the converted store stays in the `-wal` file, where each release reads it.
@@ -164,8 +164,8 @@ impl DiskStore {
     /// Sets how long endpoints, secrets and runtime layers wait for their write before nodes get them. Default: 250 ms. A changed
     /// configuration waits 20 times as long, unless it is the first one of its group in this process.
     ///
-    /// A publisher blocks for at most this time, and for at most a quarter of all time. Each change from one group to another
-    /// counts as 4 ms of it. Further publications return at once, are written together, and then reach the nodes.
+    /// A call that publishes blocks until its snapshot is on the disk, for at most this time. In a burst, only the first calls block.
+    /// The others return at once, and their snapshots are written together before they reach the nodes.
     #[must_use]
     pub fn with_write_wait(mut self, wait: Duration) -> Self {
         self.write_wait = wait;

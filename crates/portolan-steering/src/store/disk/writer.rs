@@ -12,7 +12,7 @@ use portolan_core::internal::{lock, unpoisoned};
 use tokio::runtime::Handle;
 
 use super::database::{Database, HEARTBEAT, Write};
-use crate::store::archive_store::Save;
+use crate::store::archive_store::{Cause, Save};
 
 /// After this time without progress, the thread counts as hanging. It gets no more work, and a shutdown no longer waits for it.
 const HANGS: Duration = Duration::from_secs(10);
@@ -89,8 +89,18 @@ impl Writer {
         });
     }
 
-    pub(super) fn save(&self, group: &str, save: Save) {
-        self.submit(|queue| drop(queue.saves.insert(group.to_owned(), save)));
+    pub(super) fn save(&self, group: &str, mut save: Save) {
+        self.submit(|queue| {
+            // The write must include the one that it replaces.
+            if queue
+                .saves
+                .get(group)
+                .is_some_and(|waiting| waiting.cause != save.cause)
+            {
+                save.cause = Cause::Change;
+            }
+            queue.saves.insert(group.to_owned(), save);
+        });
     }
 
     /// A publisher waits for its write, so the next batch does not gather others.
@@ -279,6 +289,7 @@ mod tests {
             archive: Archive::default(),
             secrets: Secrets::Omit,
             removal: Removal::Unused,
+            cause: Cause::Change,
             number: 1,
             receipt: Arc::default(),
         }
@@ -312,6 +323,20 @@ mod tests {
         assert_eq!(take_batch(), 0);
         writer.save("lone", save());
         assert!(!is_gathering());
+    }
+
+    #[test]
+    fn an_edit_that_replaces_a_waiting_change_writes_the_whole_archive() {
+        let writer = Writer(Arc::default());
+        lock(&writer.0.queue).has_ended = true;
+        let waiting = [Cause::Edit, Cause::Edit, Cause::Change, Cause::Edit].map(|cause| {
+            writer.save("edge", Save { cause, ..save() });
+            lock(&writer.0.queue).saves["edge"].cause
+        });
+        assert_eq!(
+            waiting,
+            [Cause::Edit, Cause::Edit, Cause::Change, Cause::Change]
+        );
     }
 
     #[test]

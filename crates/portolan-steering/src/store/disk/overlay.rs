@@ -1,0 +1,125 @@
+//! The table `overlays`, which has the endpoints that changed since the last write of a group's [log and index](super::log).
+//!
+//! The index has the assignments `a` 1 and `b` 1. The edits `a` 2, `b` 2 and `a` 3 each replace the group's one row, which finally has
+//! the ids of `a` 3 and `b` 2. A restart puts these over the endpoints of the stored model. The next write of the index deletes the row.
+//!
+//! The checksum of the row continues that of the index. An earlier release replaces the index without deleting the row, which then no
+//! longer fits and is ignored.
+
+use portolan_core::Snapshot;
+use portolan_core::well_known::ENDPOINT;
+use rusqlite::OptionalExtension;
+
+use super::log::link;
+use super::statements::Statements;
+use crate::archive::{Archive, ContentId, ContentReader, KnownContents, has_inline_secret};
+
+/// The first overlay creates the table, so that a file on a full disk opens without it.
+const TABLE: &str = "CREATE TABLE IF NOT EXISTS overlays (name TEXT PRIMARY KEY, checksum INTEGER NOT NULL, ids BLOB NOT NULL) WITHOUT ROWID";
+
+/// The ids of the assignments that turn the model `indexed` into `model`. `None` if these differ in any other way.
+pub(super) fn encode(
+    indexed: &Snapshot,
+    model: &Snapshot,
+    contents: &mut KnownContents,
+) -> Option<Vec<u8>> {
+    if !is_same_except_endpoints(indexed, model) {
+        return None;
+    }
+    let old = indexed.set(&ENDPOINT)?;
+    let new = model.set(&ENDPOINT)?;
+    let diff = new.diff_from(old);
+    if !diff.removals().is_empty() || old.has_pending() || new.has_pending() {
+        return None;
+    }
+    let mut ids = Vec::new();
+    for assignment in diff.upserts().iter().chain(diff.retimed()) {
+        // The log must lose a replaced secret, and the contents must get none.
+        if old.get(assignment.name()).is_some_and(has_inline_secret) {
+            return None;
+        }
+        ids.extend(contents.add_unless(assignment, has_inline_secret)?.0);
+    }
+    Some(ids)
+}
+
+fn is_same_except_endpoints(old: &Snapshot, new: &Snapshot) -> bool {
+    for (url, _) in old.sets().chain(new.sets()) {
+        let sets = old.set(url).zip(new.set(url));
+        let is_same = *url == ENDPOINT || sets.is_some_and(|(old, new)| old.same_content(new));
+        if !is_same || old.label(url) != new.label(url) {
+            return false;
+        }
+    }
+    old.coverage() == new.coverage()
+}
+
+pub(super) fn put(
+    statements: &mut Statements<'_>,
+    group: &str,
+    checksum_of_index: i64,
+    ids: &[u8],
+) -> rusqlite::Result<()> {
+    statements.get(TABLE)?.execute([])?;
+    let replace = statements.get("REPLACE INTO overlays VALUES (?, ?, ?)")?;
+    replace
+        .execute((group, link(checksum_of_index, ids), ids))
+        .map(drop)
+}
+
+pub(super) fn delete(statements: &mut Statements<'_>, group: &str) -> rusqlite::Result<()> {
+    if has_table(statements)? {
+        statements
+            .get("DELETE FROM overlays WHERE name = ?")?
+            .execute([group])?;
+    }
+    Ok(())
+}
+
+/// The contents that a sweep must keep.
+pub(super) fn used_contents(statements: &mut Statements<'_>) -> rusqlite::Result<Vec<ContentId>> {
+    let mut used = Vec::new();
+    if has_table(statements)? {
+        let mut rows = statements.get("SELECT ids FROM overlays")?.query([])?;
+        while let Some(row) = rows.next()? {
+            used.extend(ContentId::list(
+                row.get_ref(0)?.as_blob().unwrap_or_default(),
+            ));
+        }
+    }
+    Ok(used)
+}
+
+/// Puts the overlay of a group into its model. An error leaves the archive as it was.
+pub(super) fn restore(
+    statements: &mut Statements<'_>,
+    group: &str,
+    checksum_of_index: i64,
+    archive: &mut Archive,
+    reader: &mut ContentReader<'_>,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    if !has_table(statements)? {
+        return Ok(());
+    }
+    let query = statements.get("SELECT checksum, ids FROM overlays WHERE name = ?")?;
+    let row: Option<(i64, Vec<u8>)> = query.query_row([group], |row| row.try_into()).optional()?;
+    let (Some((checksum, ids)), Some(model)) = (row, archive.history.last_mut()) else {
+        return Ok(());
+    };
+    if ids.is_empty() || checksum != link(checksum_of_index, &ids) {
+        return Ok(());
+    }
+    let indexed = model.snapshot.set(&ENDPOINT).cloned().unwrap_or_default();
+    let mut endpoints = indexed.edit();
+    for id in ContentId::list(&ids) {
+        endpoints.upsert(reader.resource(&ENDPOINT, id)?);
+    }
+    model.snapshot = model.snapshot.with_sets([(ENDPOINT, endpoints.finish())]);
+    Ok(())
+}
+
+fn has_table(statements: &mut Statements<'_>) -> rusqlite::Result<bool> {
+    statements
+        .get("SELECT 1 FROM sqlite_master WHERE name = 'overlays'")?
+        .exists([])
+}
