@@ -105,6 +105,14 @@ impl RequestKeys {
         Self(secrets)
     }
 
+    /// A rewrite or a redirect can add a credential to the query.
+    pub(crate) fn add_those_of_route(&mut self, way: &Explanation) {
+        for url in [&way.path, &way.location].into_iter().flatten() {
+            self.0.extend(credentials_in(url));
+        }
+        self.0.sort_by_key(|(secret, _)| Reverse(secret.len()));
+    }
+
     pub(crate) fn remove_from(&self, text: &mut String) {
         for (secret, replacement) in &self.0 {
             *text = text.replace(secret, replacement);

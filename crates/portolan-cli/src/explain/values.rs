@@ -5,14 +5,14 @@
 
 use portolan::admin::fields_between;
 use portolan::core::REDACTED;
-use portolan::core::internal::text::abbreviate;
+use portolan::core::internal::text::cut_middle;
 use portolan::explain::is_credential;
 use portolan::types::Any;
 use portolan_files::{Printer, visit_free_texts};
 use serde_json::{Map, Value, json};
 
 const MAX_LINES: usize = 6;
-const MAX_VALUE_CHARS: usize = 120;
+const MAX_VALUE_BYTES: usize = 120;
 /// The equal characters before the first difference of two long values.
 const CONTEXT_CHARS: usize = 20;
 
@@ -84,13 +84,11 @@ pub(super) fn describe<'m>(
     lines
 }
 
-/// Cuts long values so that their first difference stays.
+/// Cuts long values so that their first difference and their end stay.
 fn shortened(values: [&str; 2]) -> [String; 2] {
     let pairs = values[0].chars().zip(values[1].chars());
     let equal = pairs.take_while(|(old, new)| old == new).count();
-    let is_long = values
-        .iter()
-        .any(|text| text.chars().count() > MAX_VALUE_CHARS);
+    let is_long = values.iter().any(|text| text.len() > MAX_VALUE_BYTES);
     let skipped = if is_long {
         equal.saturating_sub(CONTEXT_CHARS)
     } else {
@@ -99,7 +97,7 @@ fn shortened(values: [&str; 2]) -> [String; 2] {
     let mark = if skipped > 0 { "…" } else { "" };
     values.map(|text| {
         let rest: String = text.chars().skip(skipped).collect();
-        format!("{mark}{}", abbreviate(&rest, MAX_VALUE_CHARS))
+        format!("{mark}{}", cut_middle(&rest, MAX_VALUE_BYTES))
     })
 }
 

@@ -39,11 +39,21 @@ pub(super) fn aspects(change: &RequestChange) -> Vec<RequestChange> {
         aspect
     };
     let [mut of_route, of_host, of_table] = by_level(&change.settings);
+    let added = filters.added().join(", ");
     let mut all = Vec::new();
     match change.kind {
         Kind::Settings => {}
         Kind::FilterLost | Kind::Unknown => {
-            all.push(aspect(change.kind, change.effect.clone(), Vec::new()))
+            all.push(aspect(change.kind, change.effect.clone(), Vec::new()));
+            if !added.is_empty() {
+                let mut addition = aspect(
+                    Kind::FilterAdded,
+                    format!("{new}, now with {added}"),
+                    Vec::new(),
+                );
+                addition.filter_edits = filters.edits_of_listener();
+                all.push(addition);
+            }
         }
         Kind::FilterAdded | Kind::FilterConfig => {
             all.push(aspect(change.kind, change.effect.clone(), Vec::new()));
@@ -57,7 +67,6 @@ pub(super) fn aspects(change: &RequestChange) -> Vec<RequestChange> {
                 change.effect.clone(),
                 std::mem::take(&mut of_route),
             ));
-            let added = filters.added().join(", ");
             if !added.is_empty() {
                 all.push(aspect(
                     Kind::FilterAdded,

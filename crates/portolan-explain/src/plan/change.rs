@@ -210,7 +210,10 @@ impl RequestChange {
 
     /// The search takes the values of a request from matchers, and these can have a key.
     pub(super) fn redact(&mut self) {
-        let keys = RequestKeys::of(&self.request);
+        let mut keys = RequestKeys::of(&self.request);
+        for side in self.sides() {
+            keys.add_those_of_route(side.assumed());
+        }
         keys.remove_from_request(&mut self.request);
         keys.remove_from(&mut self.summary);
         keys.remove_from(&mut self.effect);

@@ -83,6 +83,14 @@ impl FilterLists {
         }
         edits
     }
+
+    /// The same without the edits of overrides.
+    pub(super) fn edits_of_listener(mut self) -> Vec<u64> {
+        for filter in self.old.iter_mut().chain(&mut self.new) {
+            filter.overrides = 0;
+        }
+        self.edits()
+    }
 }
 
 fn guards(filters: &[FilterUse]) -> Vec<&FilterUse> {

@@ -107,3 +107,22 @@ fn the_spellings_of_a_domain_are_one_edit() {
         |strips: bool| shop_with_manager(&json!({"strip_any_host_port": strips}), &routes(3));
     assert_eq!(edits(&side(false), &side(true)), ["gained +2"]);
 }
+
+#[test]
+fn a_lost_filter_does_not_hide_an_added_one() {
+    let cors = filter("cors", "cors.v3.Cors", json!({}));
+    let [old, new] = [rbac("f"), cors].map(|own| shop(&[own], &routes(3)));
+    assert_eq!(edits(&old, &new), ["filter_lost +2", "filter_added +2"]);
+}
+
+#[test]
+fn a_credential_in_a_rewrite_is_hidden() {
+    let mut edited = routes(1);
+    edited[0]["route"]["prefix_rewrite"] = "/a?api_key=madeUp&rest=".into();
+    let [old, new] = [routes(1), edited].map(|own| Evaluator::new(&shop(&[], &own)));
+    let json = json!(old.compare(&new)).to_string();
+    assert!(
+        json.contains("api_key=[redacted]") && !json.contains("madeUp"),
+        "{json}"
+    );
+}
