@@ -451,16 +451,28 @@ impl Steering {
         let (completes, mut ended) = (matches!(change, RolloutChange::Complete), None);
         let driver = self.driver(group)?;
         if let Some(cohort) = self.cohort(&driver).await {
-            driver.change(|state| {
-                self.check_expected(state, state.decisions().rollout().map(|it| it.to))?;
+            let target = driver.change(|state| {
+                let target = state.decisions().rollout().map(|rollout| rollout.to);
+                self.check_expected(state, target)?;
                 state.note_command();
-                Ok::<_, SteeringError>(())
+                Ok::<_, SteeringError>(target)
             })?;
             match completes {
                 true => self.complete_shared_rollout(cohort).await?,
                 false => self.cancel_shared_rollout(cohort).await?,
             }
-            return self.sync(driver).await.map_err(SteeringError::NotStored);
+            let stored = self.sync(Arc::clone(&driver)).await;
+            stored.map_err(SteeringError::NotStored)?;
+            // The command can be the first to read that the group has a quorum with the nodes of other replicas. The group then leaves
+            // the cohort without its verdict, and needs the command itself.
+            let view = self.groups.fleet.view();
+            let state = driver.group();
+            let running = state.decisions().rollout().map(|rollout| rollout.to);
+            let has_left_cohort =
+                running.is_some() && running == target && !state.shares_rollout(&view);
+            if !has_left_cohort {
+                return Ok(());
+            }
         }
         self.command(group, |state, _| {
             let to = state
