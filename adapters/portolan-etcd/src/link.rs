@@ -25,7 +25,8 @@ pub(crate) struct Connection {
     is_retired: watch::Sender<bool>,
     /// How long the requests had waited that were dropped since the last response.
     abandoned: Mutex<Duration>,
-    login: tokio::sync::Mutex<()>,
+    /// The end of the last renewal of an outdated token. A renewal holds the lock.
+    renewed: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Connection {
@@ -36,7 +37,7 @@ impl Connection {
             endpoint: endpoint.to_owned(),
             is_retired: watch::Sender::new(false),
             abandoned: Mutex::default(),
-            login: tokio::sync::Mutex::default(),
+            renewed: tokio::sync::Mutex::default(),
         }
     }
 
@@ -116,9 +117,14 @@ impl Link {
         let _ = changes.wait_for(|is_retired| *is_retired).await;
     }
 
-    /// Lets one caller at a time renew the token.
-    pub(crate) async fn lock_login(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.connection.login.lock().await
+    /// Logs in again, unless another caller has done so since the denied request was `sent`.
+    pub(crate) async fn renew_token(&self, sent: Instant) -> Result<(), etcd_client::Error> {
+        let mut renewed = self.connection.renewed.lock().await;
+        if renewed.is_none_or(|renewed| renewed < sent) {
+            self.connection.client.refresh_token().await?;
+            *renewed = Some(Instant::now());
+        }
+        Ok(())
     }
 }
 

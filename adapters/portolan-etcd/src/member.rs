@@ -7,6 +7,7 @@ use etcd_client::{
     WatchOptions, WatchResponse, WatchStream,
 };
 use portolan_translator::BoxError;
+use tokio::time::Instant;
 
 use crate::failure::{Compacted, Failure, NoResponse, OUTDATED_TOKEN};
 use crate::link::Link;
@@ -56,18 +57,14 @@ impl Member {
         let Self { client, link } = self;
         let options = Some(options.with_count_only());
         let get = Box::pin(async {
-            let result = client.get(key.clone(), options.clone()).await;
-            if !has_outdated_token(&result) {
-                return result;
+            let sent = Instant::now();
+            match client.get(key.clone(), options.clone()).await {
+                Err(error) if error.to_string().contains(OUTDATED_TOKEN) => {
+                    link.renew_token(sent).await?;
+                    client.get(key, options).await
+                }
+                result => result,
             }
-            let _login = link.lock_login().await;
-            // Another caller may have logged in meanwhile.
-            let result = client.get(key.clone(), options.clone()).await;
-            if !has_outdated_token(&result) {
-                return result;
-            }
-            client.refresh_token().await?;
-            client.get(key, options).await
         });
         let response = link.request(get).await?;
         Ok(Count {
@@ -184,12 +181,6 @@ pub(crate) async fn next(watch: &mut WatchStream) -> Result<WatchResponse, BoxEr
         (true, 0) => Err(format!("the watch was canceled: {}", response.cancel_reason()).into()),
         (_, revision) => Err(Compacted(revision).into()),
     }
-}
-
-fn has_outdated_token<T>(result: &Result<T, etcd_client::Error>) -> bool {
-    result
-        .as_ref()
-        .is_err_and(|error| error.to_string().contains(OUTDATED_TOKEN))
 }
 
 pub(crate) fn revision_of(header: Option<&ResponseHeader>) -> Result<i64, BoxError> {
