@@ -1,6 +1,7 @@
 //! Random histories of two or three replicas in virtual time: changes, NACKs, commands, restarts, and stores that fail, hang or
 //! lose their data. `PORTOLAN_SEEDS=FIRST..END` chooses the histories; each test has its default.
 
+mod copies;
 mod groups;
 mod judge;
 mod kills;
