@@ -109,7 +109,7 @@ pub use snapshot_writer::Published;
 /// *For implementers* of a cache that a publish loop writes to.
 pub use snapshot_writer::SnapshotWriter;
 #[doc(hidden)]
-pub use snapshot_writer::Withheld;
+pub use snapshot_writer::{SharedGuard, Withheld};
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
 #[doc(hidden)]

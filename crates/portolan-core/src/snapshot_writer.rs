@@ -1,4 +1,5 @@
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use crate::{GroupKey, Snapshot};
 
@@ -21,6 +22,17 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     /// [`group_name`](crate::node_hash::group_name).
     fn group_name(&self, group: &K) -> String {
         crate::node_hash::group_name(group)
+    }
+
+    /// Like `set`, for a snapshot whose deletions are neither allowed nor confirmed.
+    #[doc(hidden)]
+    fn set_guarded(
+        &self,
+        group: &K,
+        snapshot: Snapshot,
+        _guard: &Arc<dyn SharedGuard<K>>,
+    ) -> Published {
+        self.set(group, snapshot)
     }
 
     /// The publisher has its first model. From now on, each group with a stream gets `set` or one of the calls below.
@@ -57,6 +69,13 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     fn withheld_until(&self, _group: &K) -> Option<crate::Generation> {
         None
     }
+}
+
+/// The deletion guard of a publisher, for a cache that knows what the nodes of other replicas have.
+pub trait SharedGuard<K>: Debug + Send + Sync {
+    /// Whether `next` deletes too much of `served`. If so, the publisher translates the group again, and the cache must return
+    /// the configuration of `served` from [`SnapshotWriter::get`].
+    fn denies(&self, group: &K, served: &Snapshot, next: &Snapshot) -> bool;
 }
 
 /// See [`SnapshotWriter::withheld`].

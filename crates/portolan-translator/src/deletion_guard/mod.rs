@@ -3,6 +3,7 @@
 pub(crate) mod confirm;
 pub(crate) mod endpoint_loss;
 pub(crate) mod member_loss;
+pub(crate) mod shared;
 
 use std::any::Any;
 use std::fmt;
@@ -26,6 +27,8 @@ use crate::{DeletionId, EndpointLoss, Gate, GateError, Names, Proposal};
 /// The guard allows the first publication of a group, and ignores types that the new snapshot does not cover. It counts
 /// resources, not their content, unless you enable the count of [virtual hosts and filter chains](Self::with_hosts_and_chains)
 /// or of [endpoints](Self::with_max_endpoint_percent).
+///
+/// Replicas that share their rollouts also compare a first publication with the configuration that the other replicas serve.
 ///
 /// After a denial, [endpoints and secrets](crate::PastDenial) still follow the model, and
 /// [`Publisher::confirm_deletion`](crate::Publisher::confirm_deletion) publishes the rest.

@@ -131,7 +131,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         is_repaired: bool,
     ) -> Result<(Outcome, Publication), String> {
         let after = next.id();
-        let published = catch_panic(|| self.parts.stages.writer.set(&job.group, next))?;
+        let writer = &self.parts.stages.writer;
+        let published = catch_panic(|| match &self.lent_guard {
+            Some(guard) if job.is_guarded => writer.set_guarded(&job.group, next, guard),
+            _ => writer.set(&job.group, next),
+        })?;
         let generation = published.generation();
         let (value, outcome) = match published {
             // The cache may have kept its equal snapshot or taken the new one. The next job has to recognize both as the loop's own.

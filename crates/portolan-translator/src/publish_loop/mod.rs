@@ -26,8 +26,8 @@ use std::fmt;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use portolan_core::{GroupKey, SnapshotWriter};
-use tokio::sync::watch;
+use portolan_core::{GroupKey, SharedGuard, SnapshotWriter};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
@@ -36,6 +36,7 @@ use self::jobs::{Ended, Jobs};
 use self::log::ReportLog;
 use self::workers::Workers;
 use crate::debounce::{Debounce, Lane};
+use crate::deletion_guard::shared::LentGuard;
 use crate::group_watch::GroupChange;
 use crate::publish_loop::config::Config;
 use crate::publisher::flushes::Flushes;
@@ -111,6 +112,10 @@ struct Running<M, G: GroupKey, D> {
     /// The groups that each model affects even with a tracked translator, because their last job did not record their reads, or a
     /// gate denied its result.
     untracked: BTreeSet<G>,
+    lent_guard: Option<Arc<dyn SharedGuard<G>>>,
+    /// The groups whose snapshot the cache has denied with `lent_guard`, and those of them that are not queued again yet.
+    denied_groups: mpsc::UnboundedReceiver<G>,
+    to_repeat: Vec<G>,
     debounce: Debounce,
     workers: Workers<M, G, D>,
     flushes: Flushes<G>,
@@ -125,12 +130,22 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     fn new(parts: PublishLoop<M, G, D>) -> Self {
         let config = &parts.config;
         let epoch = Instant::now();
+        let (sender, denied_groups) = mpsc::unbounded_channel();
+        let lent_guard = parts.stages.mass_deletion_guard.clone().map(|guard| {
+            Arc::new(LentGuard {
+                guard,
+                denied_groups: sender,
+            }) as Arc<dyn SharedGuard<G>>
+        });
         Self {
             epoch,
             model: None,
             flushes_seen: 0,
             tracked: Revision::NONE,
             untracked: BTreeSet::new(),
+            lent_guard,
+            denied_groups,
+            to_repeat: Vec::new(),
             debounce: Debounce::new(config.debounce.clone()),
             workers: Workers::new(config, Arc::clone(&parts.stages), epoch),
             flushes: Flushes::new(),
@@ -151,6 +166,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.finish_jobs();
             self.expire_groups();
             self.retry_groups();
+            self.repeat_denied_groups();
             if !self.draining {
                 let flushes = self.take_updates();
                 self.take_groups();
@@ -185,6 +201,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 }
             }
             () = self.parts.groups.changed(), if open => {}
+            Some(group) = self.denied_groups.recv(), if open => self.to_repeat.push(group),
             () = sleep_or_wait(next) => {}
         }
     }
@@ -299,6 +316,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         } else {
             self.jobs().schedule.queue_retries(self.now());
         }
+    }
+
+    fn repeat_denied_groups(&mut self) {
+        self.to_repeat
+            .retain(|group| !self.workers.jobs().schedule.try_repeat(group));
     }
 
     fn release(&mut self) {

@@ -59,6 +59,8 @@ pub(crate) struct Job<G> {
     pub(crate) revision: Revision,
     /// The time since which the group waited.
     pub(crate) since: Duration,
+    /// Whether deletions are neither allowed nor confirmed.
+    pub(crate) is_guarded: bool,
 }
 
 /// A group that is not translated any more.
@@ -223,6 +225,7 @@ impl<G: GroupKey, D> Schedule<G, D> {
             group: name,
             revision: self.newest,
             since: group.since.take().unwrap_or(now),
+            is_guarded: assignment.deletion_guard == DeletionGuard::On,
         };
         Some((job, assignment))
     }
@@ -272,6 +275,19 @@ impl<G: GroupKey, D> Schedule<G, D> {
                 group.state = State::Queued(place);
             }
         }
+    }
+
+    /// Translates a group again, because the cache has replaced its snapshot. Returns `false` while a job runs, which may have read
+    /// the former snapshot.
+    pub(crate) fn try_repeat(&mut self, name: &G) -> bool {
+        let Some(group) = self.groups.get_mut(name) else {
+            return true;
+        };
+        if matches!(group.state, State::Settled) {
+            let place = self.queue.push(name.clone(), Class::Stale(Turn::FIRST));
+            group.state = State::Queued(place);
+        }
+        matches!(group.state, State::Queued(_))
     }
 
     /// Translates a group again after a delay, which grows with each call until [`cancel_retry`](Self::cancel_retry).
