@@ -64,15 +64,21 @@ mod store;
 pub use crate::archive::PastUpdate;
 pub use crate::builder::SteeringBuilder;
 pub use crate::cache::SteeredCache;
+#[doc(hidden)]
+pub use crate::commands::loads::LoadExchange;
 pub use crate::commands::{Steering, SteeringError};
 pub use crate::configuration::{ConfigId, InvalidConfigId};
 pub use crate::decisions::change::Until;
+#[doc(hidden)]
+pub use crate::fleet::load::{Load, NodeLoad};
 pub use crate::fleet::order::Revision;
 pub use crate::fleet::{
     FleetRollbackPreview, FleetRollbackStatus, FleetStatus, GroupRollback, SharedRollout,
 };
 #[doc(hidden)]
 pub use crate::group::{PlacedNode, Placement, PlannedStep, Reception};
+#[doc(hidden)]
+pub use crate::registry::recorded::RecordedGroup;
 pub use crate::rollout::plan::{Canary, RolloutPlan, Step};
 pub use crate::settings::Sharing;
 pub use crate::status::event::{Event, EventKind};

@@ -116,6 +116,10 @@ impl<S: Replicated> Ledger<S> {
         &self.pending
     }
 
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.link == Link::Isolated
+    }
+
     pub(crate) fn is_alone(&self) -> bool {
         self.link == Link::Alone
     }

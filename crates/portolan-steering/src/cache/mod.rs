@@ -7,8 +7,8 @@ use std::task::Waker;
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::{
-    Announced, Generation, Node, NodeHash, Peer, Published, Snapshot, SnapshotWriter, Source,
-    StreamError, View, Withheld,
+    Announced, Generation, Node, NodeHash, Peer, Published, SharedGuard, Snapshot, SnapshotWriter,
+    Source, StreamError, View, Withheld,
 };
 
 use crate::cache::view::SteeredView;
@@ -82,7 +82,23 @@ impl<H: NodeHash> SteeredCache<H> {
 impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
     /// Sets the model of a group. If a rollback or a rollout delays it, the result has the first generation that can contain it.
     fn set(&self, group: &H::Key, snapshot: Snapshot) -> Published {
-        self.lease(group).set_model(snapshot)
+        self.lease(group).set_model(snapshot, None)
+    }
+
+    fn set_guarded(
+        &self,
+        group: &H::Key,
+        snapshot: Snapshot,
+        guard: &Arc<dyn SharedGuard<H::Key>>,
+    ) -> Published {
+        if !self.steering.groups.settings.is_shared {
+            return self.set(group, snapshot);
+        }
+        let guard = Arc::clone(guard);
+        let key = group.clone();
+        let denies = move |served: &Snapshot, next: &Snapshot| guard.denies(&key, served, next);
+        self.lease(group)
+            .set_model(snapshot, Some(Box::new(denies)))
     }
 
     /// The model of a group, which is from the disk after a restart.

@@ -5,6 +5,7 @@ use portolan_core::Snapshot;
 use super::Steering;
 use crate::archive::PastUpdate;
 use crate::configuration::ConfigId;
+use crate::registry::recorded::RecordedGroup;
 use crate::status::hold::HeldGroup;
 
 impl Steering {
@@ -15,6 +16,14 @@ impl Steering {
         let drivers = self.groups.all().into_iter();
         let drivers = drivers.filter(|driver| driver.group().archive.model().is_some());
         drivers.map(|driver| driver.name.clone()).collect()
+    }
+
+    /// The groups that have a record in a shared store, and have had a node on some replica within about a day. `None` without such a
+    /// store, and while it does not answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recorded_groups(&self, model: ConfigId) -> Option<Vec<RecordedGroup>> {
+        self.groups.recorded(model)
     }
 
     /// The groups with a hold, sorted by name.

@@ -2,6 +2,7 @@
 
 mod fleet;
 mod inspection;
+pub(crate) mod loads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -292,6 +293,8 @@ impl Steering {
 
     /// Ends a rollback. The nodes get the model of this replica **even if it was rolled back**, in steps if there is a plan.
     ///
+    /// On a replica that [lags](HoldCause::ReplicasDiffer), this sends its older model to the nodes of all replicas.
+    ///
     /// It also ends the wait of reconnected nodes on a replica that cannot read the decisions, or has no model from its model source.
     ///
     /// # Errors
@@ -503,6 +506,7 @@ impl Steering {
         changes: impl FnOnce(&mut Group, Target) -> Result<Vec<DecisionChange>, SteeringError>,
     ) -> Result<(), SteeringError> {
         let driver = self.driver(name)?;
+        let given = self.groups.settings.clock.time();
         driver.change(|group| {
             let target = group
                 .target_of_release()
@@ -517,7 +521,13 @@ impl Steering {
             }
             Ok(())
         })?;
-        self.sync(driver).await.map_err(SteeringError::NotStored)
+        self.sync(Arc::clone(&driver))
+            .await
+            .map_err(SteeringError::NotStored)?;
+        if driver.group().archive.ledger.has_dropped_since(given) {
+            return Err(SteeringError::Overruled);
+        }
+        Ok(())
     }
 
     async fn sync(&self, driver: Arc<Driver>) -> Result<(), StoreError> {
@@ -561,7 +571,8 @@ pub enum SteeringError {
     /// The caller tried to end a rollout, but the group has none.
     #[error("the group has no rollout in progress")]
     NoRollout,
-    /// The store failed. This replica obeys the command, and retries the write until the process ends.
+    /// The store failed. This replica obeys the command, and retries the write. It drops the command if an operator
+    /// decides about the group on another replica first.
     #[error("only this replica obeys the command until it can be stored: {0}")]
     NotStored(#[source] StoreError),
     /// The caller named a configuration that needs a secret which the model has removed, or which a store left out. Nothing changed.
@@ -572,13 +583,13 @@ pub enum SteeringError {
     RolloutEnded,
     /// The caller named a label or a time for which this replica has no configuration of any group. Nothing changed.
     #[error(
-        "no group on this replica has a configuration for {0}; choose a label or a past time from the history of a group"
+        "no group on this replica has a configuration for {0}; choose a label or a past time from the history of a group, or use a replica that was running at that time"
     )]
     UnknownRevision(Revision),
     /// The caller tried to release the fleet or its quarantine, but neither withholds anything.
     #[error("there is nothing to release")]
     NothingToRelease,
-    /// Another replica stored a later rollback or release of the fleet, so the command had no effect.
+    /// Another replica stored a later command or model, so the command had no effect.
     #[error("another replica stored a later command; check the status of the fleet")]
     Overruled,
     /// The command of an operator was meant for this configuration, but the group has a newer one. Nothing changed.

@@ -109,8 +109,8 @@ impl Coordinator {
         let own_votes = own_votes(fleet, &groups);
         let mut report = ReplicaReport {
             cohorts: judged.reports,
-            first_step: None,
             votes: most_supported(&own_votes),
+            ..ReplicaReport::default()
         };
         // Only judges need the step. Without them, the report of an idle replica stays empty, and costs no write.
         if !judged.cohorts.is_empty() {

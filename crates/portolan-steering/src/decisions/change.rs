@@ -48,11 +48,29 @@ pub(crate) enum DecisionChange {
     },
     /// The orders up to this id were released.
     FleetRelease(u64, Target),
+    /// Takes the place of a command that was outdated before it could be stored.
+    Dropped {
+        text: String,
+        /// Set if the command was a rollback of the fleet.
+        order: Option<Order>,
+    },
     /// A command with its author and reason.
     Requested(String, Box<Self>),
 }
 
 impl DecisionChange {
+    /// The time at which an operator has asked for this change. `None` if it is no command.
+    pub(crate) fn time_of_command(&self, proposed: SystemTime) -> Option<SystemTime> {
+        match self {
+            Self::FleetRollback { order, .. } => Some(order.since()),
+            Self::Requested(..)
+            | Self::Rollback { .. }
+            | Self::Release(_)
+            | Self::FleetRelease(..) => Some(proposed),
+            _ => None,
+        }
+    }
+
     /// The change without its author.
     pub(crate) fn bare(&self) -> &Self {
         match self {

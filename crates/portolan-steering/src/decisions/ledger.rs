@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::ConfigId;
-use crate::decisions::{DecisionChange, Decisions};
+use crate::decisions::history::History;
+use crate::decisions::{DecisionChange, Decisions, outdated};
 use crate::quarantine::QuarantineChange;
 use crate::replication::{BACKLOG, Ledger, Link, Proposal, Replicated};
 use crate::rollout::RolloutChange;
@@ -34,6 +35,9 @@ pub(crate) struct GroupLedger {
     /// The number of pending changes from an earlier process.
     #[serde(skip)]
     inherited: usize,
+    /// The time at which the last dropped command was given.
+    #[serde(skip)]
+    last_dropped: Option<SystemTime>,
 }
 
 impl GroupLedger {
@@ -96,6 +100,7 @@ impl GroupLedger {
             true => known.clone(),
             false => stored.clone(),
         };
+        self.drop_outdated_commands(&base, now);
         self.is_local = stays_local;
         if !is_lost {
             self.written = Some(written);
@@ -116,14 +121,51 @@ impl GroupLedger {
         is_lost
     }
 
+    fn drop_outdated_commands(&mut self, stored: &Decisions, now: SystemTime) {
+        let waiting = if self.is_isolated() {
+            self.pending().len()
+        } else {
+            self.inherited
+        };
+        if waiting == 0 || !self.is_shared {
+            return;
+        }
+        let known = self.stored().clone();
+        self.ledger.forget(|pending| {
+            for (change, at) in pending.iter_mut().take(waiting) {
+                if let Some(dropped) = outdated::replacement(change, *at, &known, stored) {
+                    self.last_dropped = Some(*at);
+                    *change = dropped;
+                    *at = now;
+                }
+            }
+        });
+    }
+
+    /// Whether a command from this time or later was outdated before it could be stored.
+    pub(crate) fn has_dropped_since(&self, time: SystemTime) -> bool {
+        self.last_dropped >= Some(time)
+    }
+
+    /// Takes back the models that the store does not have. Must not be called while a proposal is being stored.
+    pub(crate) fn withdraw_models(&mut self) {
+        self.ledger.rebase(self.stored().clone(), |pending| {
+            pending.retain(|(change, _)| !matches!(change, DecisionChange::Model(_)));
+        });
+    }
+
     /// The store has taken a proposal, or else the proposal is final without a record.
     pub(crate) fn accepted(
         &mut self,
-        proposal: Proposal<Decisions>,
+        mut proposal: Proposal<Decisions>,
         is_local: bool,
         written: SystemTime,
     ) {
         (self.is_local, self.written) = (is_local, Some(written));
+        if is_local {
+            // Without a record, all models are from this replica, and none is late.
+            proposal.state.history = History::default();
+        }
         self.ledger.accept(proposal);
     }
 
@@ -171,9 +213,9 @@ impl GroupLedger {
 
     /// The configurations that the decisions need now, or may need after the pending changes.
     pub(crate) fn configs(&self) -> BTreeSet<ConfigId> {
-        let (mut ids, suspects) = (self.state().configs(), &self.state().quarantine.0);
+        let (mut ids, suspects) = (self.state().stored_configs(), &self.state().quarantine.0);
         ids.extend(suspects.iter().filter_map(|it| it.proposed));
-        ids.extend(self.stored().configs());
+        ids.extend(self.stored().stored_configs());
         let pending = self.pending().iter();
         ids.extend(pending.filter_map(|(change, _)| match change.bare() {
             DecisionChange::Model(target) => target.previous,

@@ -21,6 +21,8 @@
 //! otherwise to `Follow`. `Rollback` and `Fail` deny the model, and `Release` permits it again. The quarantine is independent of
 //! the phase. A phase of a newer release counts as a rollback until released.
 //!
+//! A model that the group has left does not count as another model, see [`history`].
+//!
 //! The changes that come from the fleet name their cause. `FleetRollback` acts as `Rollback` once for each order. `FleetRelease` and
 //! `Retry` act as `Release`, but only on the rollback that their cause started.
 //!
@@ -31,12 +33,15 @@
 //! - **A repeated or late change of a rollout has no effect.** All replicas judge, so each of them may propose the same change. It
 //!   names its target, and its step or place.
 //! - **`base` only moves forward to a configuration that completed its steps**, if the group has a plan and nodes. A failure returns to it.
-//! - **No model starts a rollout of a denied configuration.** A replica that lags behind reports the bad model late.
+//! - **No model starts a rollout of a denied configuration.**
 //! - **The times of the events increase.** They show which of two states is newer after a store has lost data.
 
 pub(crate) mod change;
+pub(crate) mod history;
 pub(crate) mod ledger;
+mod outdated;
 pub(crate) mod reason;
+mod rollout_changes;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -45,10 +50,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::configuration::{ConfigId, Target};
 pub(crate) use crate::decisions::change::{DecisionChange, Until};
+use crate::decisions::history::{History, Served};
 use crate::decisions::reason::Reason;
 use crate::fleet::order::Order;
 use crate::quarantine::{Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, Suspect};
-use crate::rollout::{Report, Rollout, RolloutChange};
+use crate::rollout::{Report, Rollout};
 use crate::status::event::{Event, EventKind, StoredEvent};
 
 const MAX_DENIED: usize = 64;
@@ -85,6 +91,11 @@ pub(crate) struct Decisions {
     /// Set while a failed rollout is the cause of the rollback. An earlier release drops it, and the rollback then binds all nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_failed_rollout: bool,
+    #[serde(default, skip_serializing_if = "History::is_empty")]
+    pub(crate) history: History,
+    /// The time of the last command that had an effect, on the clock of its replica. An earlier release drops it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    commanded: Option<SystemTime>,
 }
 
 /// A rollout that failed because of NACKs.
@@ -93,7 +104,7 @@ pub(crate) struct Nacked {
     pub(crate) rollout: Rollout,
     /// The start of the rollout, which also identifies it.
     pub(crate) began: Option<SystemTime>,
-    /// See [`RolloutChange::Nacked`].
+    /// See [`Nacked`](crate::rollout::RolloutChange::Nacked).
     pub(crate) voters: Option<usize>,
 }
 
@@ -197,17 +208,76 @@ impl Decisions {
             .collect()
     }
 
+    /// The configurations whose content the store keeps.
+    pub(crate) fn stored_configs(&self) -> BTreeSet<ConfigId> {
+        let mut configs = self.configs();
+        configs.extend(self.history.with_content());
+        configs
+    }
+
     /// Whether all nodes get the model unchanged.
     pub(crate) fn is_idle(&self) -> bool {
         self.phase == Phase::Follow && self.quarantine.fallbacks().next().is_none()
     }
 
     /// Returns the events that the change caused.
-    pub(crate) fn apply(&mut self, change: &DecisionChange, at: SystemTime) -> Vec<Event> {
+    pub(crate) fn apply(&mut self, change: &DecisionChange, proposed: SystemTime) -> Vec<Event> {
         let earliest = self
             .decided()
             .and_then(|last| last.checked_add(Duration::from_nanos(1)));
-        let at = earliest.map_or(at, |earliest| earliest.max(at));
+        let at = earliest.map_or(proposed, |earliest| earliest.max(proposed));
+        let mut keeps_history = !self.history.is_empty();
+        if let DecisionChange::Model(target) = change {
+            keeps_history = target.is_recorded;
+            if !keeps_history {
+                self.history = History::default();
+            } else if self.history.is_empty() {
+                self.start_history(at);
+            } else if self.history.is_late(target) {
+                return Vec::new();
+            }
+        }
+        let answers = self.rollout().map(|rollout| Served {
+            config: rollout.to,
+            since: at,
+            has_ack: rollout.has_reported_ack(),
+            has_nack: rollout.has_reported_nack(),
+        });
+        let events = self.change_phase(change, at);
+        if keeps_history {
+            self.update_history(at, answers);
+        }
+        if !events.is_empty() {
+            self.commanded = change.time_of_command(proposed).or(self.commanded);
+        }
+        events
+    }
+
+    fn start_history(&mut self, at: SystemTime) {
+        for denied in &self.denied {
+            self.history.add_model(*denied);
+        }
+        self.update_history(self.since.unwrap_or(at), None);
+    }
+
+    /// `rolled_out` is the entry for the target of the rollout, in case it has become the base.
+    fn update_history(&mut self, at: SystemTime, rolled_out: Option<Served>) {
+        // After a time without rollouts, the base can be the target of a rollback that has long ended.
+        let is_base_served = self.phase != Phase::Follow || self.base == self.model;
+        if let Some(base) = self.base
+            && base != ConfigId::UNKNOWN
+            && is_base_served
+        {
+            let rolled_out = rolled_out.filter(|served| served.config == base);
+            self.history
+                .add_served(rolled_out.unwrap_or_else(|| Served::without_answers(base, at)));
+        }
+        if let Some(model) = self.model {
+            self.history.add_model(model);
+        }
+    }
+
+    fn change_phase(&mut self, change: &DecisionChange, at: SystemTime) -> Vec<Event> {
         let phase = std::mem::discriminant(&self.phase);
         let requester = match change {
             DecisionChange::Requested(requester, _) => Some(requester.as_str()),
@@ -245,6 +315,12 @@ impl Decisions {
                     && self.order.as_ref().is_none_or(|order| order.id <= *id) =>
             {
                 self.resume(*target)
+            }
+            DecisionChange::Dropped { text, order } => {
+                // The order counts as taken, or the group would take it again while the fleet still has it.
+                let orders = self.order.take().into_iter().chain(order.clone());
+                self.order = orders.max_by_key(|order| order.id);
+                vec![(EventKind::Other, text.clone())]
             }
             DecisionChange::Retry(..)
             | DecisionChange::FleetRelease(..)
@@ -461,83 +537,6 @@ impl Decisions {
             ));
         }
         events
-    }
-
-    fn change_rollout(&mut self, to: ConfigId, change: &RolloutChange) -> Vec<(EventKind, String)> {
-        let rollout = match &mut self.phase {
-            Phase::Rollout(rollout) if rollout.to == to => rollout,
-            _ => return Vec::new(),
-        };
-        let step = rollout.step;
-        match change {
-            RolloutChange::Report(replica, report) => rollout.report(*replica, report),
-            RolloutChange::Draft { place, node } if *place == rollout.drafted.len() => {
-                rollout.drafted.push(node.clone())
-            }
-            RolloutChange::Pass(step) if *step == rollout.step => {
-                rollout.pass();
-                return vec![(
-                    EventKind::StepPassed,
-                    format!("rollout of {to} passed step {}", step + 1),
-                )];
-            }
-            RolloutChange::Answer(replica, error) => rollout.answer(*replica, error.clone()),
-            RolloutChange::Conclude => {
-                let end = rollout
-                    .unanimous_nack()
-                    .map_or(RolloutChange::Complete, |error| RolloutChange::Nacked {
-                        reason: format!("all nodes of the group NACKed: {error}"),
-                        voters: None,
-                        cohort: None,
-                    });
-                return self.change_rollout(to, &end);
-            }
-            RolloutChange::Complete => {
-                self.phase = Phase::Follow;
-                self.base = Some(to);
-                return vec![(
-                    EventKind::RolloutCompleted,
-                    format!("rollout of {to} completed"),
-                )];
-            }
-            RolloutChange::Fail(reason) => return self.fail(to, step, reason),
-            RolloutChange::FailShared(cohort, reason) => {
-                let events = self.fail(to, step, reason);
-                self.failed_in = Some(*cohort);
-                return events;
-            }
-            // Another replica has healthy canaries of the group, which has therefore left its cohort.
-            RolloutChange::Nacked {
-                cohort: Some(_), ..
-            } if rollout.has_reports() => {}
-            RolloutChange::Nacked {
-                reason,
-                voters,
-                cohort,
-            } => {
-                let nacked = Nacked {
-                    rollout: rollout.resumed(),
-                    began: self.since,
-                    voters: *voters,
-                };
-                let events = self.fail(to, step, reason);
-                self.failed_in = *cohort;
-                self.nacked = Some(nacked);
-                return events;
-            }
-            RolloutChange::Replace(target) => return self.head_for(*target),
-            // Another replica was faster.
-            RolloutChange::Draft { .. } | RolloutChange::Pass(_) => {}
-        }
-        Vec::new()
-    }
-
-    fn fail(&mut self, to: ConfigId, step: usize, reason: &str) -> Vec<(EventKind, String)> {
-        let reason = format!("rollout of {to} failed in step {}: {reason}", step + 1);
-        self.deny(to);
-        let (_, text) = self.hold(Until::ModelChanges, Reason::of_group(reason));
-        self.has_failed_rollout = true;
-        vec![(EventKind::RolloutFailed, text)]
     }
 
     fn hold(&mut self, until: Until, reason: Reason) -> (EventKind, String) {

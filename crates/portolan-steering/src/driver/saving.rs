@@ -10,11 +10,11 @@ use tokio::time::sleep;
 use super::state::Driver;
 use crate::archive::Secrets;
 use crate::driver::stores::RETRY;
-use crate::group::Group;
+use crate::group::{Group, Guard};
 use crate::store::{Cause, Removal, Save};
 
 impl Driver {
-    pub(crate) fn set_model(&self, snapshot: Snapshot) -> Published {
+    pub(crate) fn set_model(&self, snapshot: Snapshot, guard: Option<Guard>) -> Published {
         let mut group = self.group();
         // After an error, the retries write the newest model, and nothing waits for them.
         let disk = self
@@ -26,7 +26,7 @@ impl Driver {
         let previous = group.newest_model().map(|model| model.id);
         let is_first = !group.is_live() && !group.is_staging();
         let is_urgent = snapshot.is_urgent();
-        let id = group.set_model(snapshot, disk.is_some());
+        let id = group.set_model(snapshot, guard, disk.is_some());
         if !is_first && previous != Some(id) {
             self.stores.has_new_config.store(true, Ordering::Relaxed);
         }

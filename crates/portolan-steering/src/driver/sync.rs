@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use portolan_core::ResourceSet;
 use portolan_core::internal::lock;
 use portolan_core::well_known::SECRET;
 use tokio::time::sleep;
 
 use super::state::Driver;
-use crate::archive::Secrets;
+use crate::archive::{Archive, Secrets};
 use crate::configuration::{Config, set_of};
 use crate::decisions::{DecisionChange, Decisions};
 use crate::driver::stores::RETRY;
@@ -212,11 +213,13 @@ impl StoredKey for GroupKey<'_> {
             group.count_acks();
             self.is_local = revision == 0 && !self.is_lost && !group.wants_record();
             let proposal = group.archive.ledger.propose(group.changes());
-            let needed = proposal.state.configs();
+            let needed = proposal.state.stored_configs();
             // A lost configuration is no reason for a write. A replica of version 0.1.4 would upload it again, without an end.
             usable_configs.retain(|id| !needed.contains(id) || group.archive.config(*id).is_some());
-            let needed = needed.into_iter();
-            self.copies = Vec::from_iter(needed.filter_map(|id| group.archive.config(id).cloned()));
+            self.copies = copies_for(&proposal.state, &group.archive);
+            if !group.streams.is_empty() || record.last_used.is_none() {
+                record.last_used = Some(clock.time());
+            }
             let needed = needed_secrets(&proposal.state, group.has_ended());
             self.secrets = driver.stores.records.permitted_secrets(needed);
             proposal
@@ -265,6 +268,23 @@ impl StoredKey for GroupKey<'_> {
         self.driver
             .change(|group| group.accepted(proposal, self.is_local, written));
     }
+}
+
+/// The configurations for a record, as far as this replica has them.
+fn copies_for(decisions: &Decisions, archive: &Archive) -> Vec<Config> {
+    let in_use = decisions.configs();
+    let mut copies = Vec::new();
+    for id in decisions.stored_configs() {
+        let Some(mut copy) = archive.config(id).cloned() else {
+            continue;
+        };
+        // The secrets of a configuration that no node has may be revoked.
+        if !in_use.contains(&id) && !set_of(&copy.snapshot, &SECRET).is_empty() {
+            copy.snapshot = copy.snapshot.with_sets([(SECRET, ResourceSet::default())]);
+        }
+        copies.push(copy);
+    }
+    copies
 }
 
 /// The secrets that other replicas need with the configurations of a record.

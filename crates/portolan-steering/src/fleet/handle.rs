@@ -58,7 +58,7 @@ pub(crate) struct Exchange {
 pub(crate) struct OtherReplica {
     pub(crate) report: ReplicaReport,
     /// The last change of the report. `None` if it is from an earlier process.
-    pub(super) changed: Option<Duration>,
+    pub(crate) changed: Option<Duration>,
 }
 
 /// The last exchange with the store has failed.
@@ -182,8 +182,10 @@ impl Fleet {
         self.needs_sync.notify_one();
     }
 
-    pub(crate) fn set_report(&self, report: ReplicaReport) {
+    /// Keeps the loads, which do not come from a pass.
+    pub(crate) fn set_report(&self, mut report: ReplicaReport) {
         let mut exchange = lock(&self.exchange);
+        report.loads.clone_from(&exchange.own.loads);
         if exchange.own != report {
             exchange.own = report;
             drop(exchange);

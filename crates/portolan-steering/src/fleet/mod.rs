@@ -16,6 +16,7 @@
 mod cohort;
 mod handle;
 mod ids;
+pub(crate) mod load;
 pub(crate) mod order;
 mod reports;
 mod resolver;

@@ -1,9 +1,10 @@
 //! The nodes of a replica, as the other replicas know them. Each replica has its own key, so reports cause no conflicts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::load::Load;
 use crate::configuration::{ConfigId, digest};
 use crate::quarantine::Finding;
 use crate::rollout::{Outlook, Report};
@@ -18,6 +19,9 @@ pub(crate) struct ReplicaReport {
     /// The first step that selects a node of this replica by its attributes, even if no change affects the node.
     pub(crate) first_step: Option<usize>,
     pub(crate) votes: Vec<(VoteSubject, BTreeSet<String>)>,
+    /// By rollout, also for the groups that share none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) loads: BTreeMap<ConfigId, Load>,
 }
 
 impl ReplicaReport {

@@ -41,6 +41,9 @@ pub(crate) struct FleetState {
     pub(crate) rollback: Option<Order>,
     /// The orders up to this id have ended.
     pub(crate) released: u64,
+    /// The time of the last release. An earlier release of Portolan drops it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) released_at: Option<SystemTime>,
     /// Increases with each release of the quarantines that span groups.
     #[serde(rename = "pardons")]
     pub(crate) quarantine_releases: u64,
@@ -96,6 +99,8 @@ pub(crate) enum FleetChange {
     /// No group waits for the cohort any longer.
     Drop(ConfigId),
     Rollback(Order),
+    /// Takes the place of an order that has waited for the store while an operator released the fleet.
+    DropOrder(u64),
     /// Ends the orders up to this id.
     Release(u64),
     /// With the next value of [`FleetState::quarantine_releases`].
@@ -240,7 +245,8 @@ impl FleetState {
                 None
             }
             FleetChange::Rollback(order) => self.roll_back(order),
-            FleetChange::Release(id) => self.release(*id),
+            FleetChange::DropOrder(id) => self.drop_order(*id),
+            FleetChange::Release(id) => self.release(*id, at),
             FleetChange::ReleaseQuarantines(number) => self.release_quarantines(*number),
         }
     }
@@ -267,10 +273,20 @@ impl FleetState {
         Some((EventKind::RolledBack, text))
     }
 
-    fn release(&mut self, id: u64) -> Effect {
+    fn drop_order(&mut self, id: u64) -> Effect {
+        if id <= self.last_order() {
+            return None;
+        }
+        self.released = id;
+        let text = "the rollback of all groups was dropped: it waited for the store, and an operator has released the fleet since";
+        Some((EventKind::Other, text.to_owned()))
+    }
+
+    fn release(&mut self, id: u64, at: SystemTime) -> Effect {
         self.released = self.released.max(id);
         // A later order stays, because the operator has not seen it.
         self.rollback.take_if(|order| order.id <= id)?;
+        self.released_at = Some(at);
         let text = "the rollback of all groups ended".to_owned();
         Some((EventKind::RollbackEnded, text))
     }

@@ -245,7 +245,13 @@ impl StoredKey for FleetKey<'_> {
         // If the store has lost a newer state, the ledger keeps that, and the proposal restores it.
         let has_lost_state = stored.changed < ledger.stored().changed;
         if !has_lost_state && stored != ledger.stored() {
-            ledger.rebase(Arc::clone(stored), |_| ());
+            let has_missed_release =
+                ledger.is_isolated() && stored.released_at != ledger.stored().released_at;
+            ledger.rebase(Arc::clone(stored), |pending| {
+                if has_missed_release {
+                    drop_released_orders(pending, stored);
+                }
+            });
         }
         if ledger.pending().len() > BACKLOG {
             shorten_backlog(ledger);
@@ -299,6 +305,17 @@ impl Replicated for Arc<FleetState> {
     }
 }
 
+/// An operator rolls back on each replica during an outage. The later release on one of them is meant for all these orders.
+fn drop_released_orders(pending: &mut [(Requested, SystemTime)], stored: &FleetState) {
+    for (requested, _) in pending {
+        if let FleetChange::Rollback(order) = &requested.change
+            && Some(order.since()) < stored.released_at
+        {
+            requested.change = FleetChange::DropOrder(order.id);
+        }
+    }
+}
+
 /// After a long outage of the store.
 fn shorten_backlog(ledger: &mut Ledger<Arc<FleetState>>) {
     if ledger.is_alone() {
@@ -316,6 +333,7 @@ fn is_proposed_only_once(change: &FleetChange) -> bool {
     matches!(
         change,
         FleetChange::Rollback(_)
+            | FleetChange::DropOrder(_)
             | FleetChange::Release(_)
             | FleetChange::ReleaseQuarantines(_)
             | FleetChange::Retry(_)

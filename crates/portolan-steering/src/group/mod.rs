@@ -51,8 +51,10 @@
 //! | `fleet/` | the group in a shared rollout or a rollback of all groups |
 //! | `reports/` | the status, the holds and the warnings |
 //! | `postponement` | the writes of constant endpoint changes |
+//! | `deletions` | the deletion guard for a replica that has not had the served configuration |
 //! | `staging`, `retention`, `restored_rollout` | slow disks; groups without nodes; a rollout from the disk whose nodes do not return |
 
+mod deletions;
 mod events;
 mod fleet;
 mod node_group;
@@ -67,6 +69,7 @@ mod staging;
 mod state;
 mod stream;
 
+pub(crate) use self::deletions::Guard;
 pub(crate) use self::fleet::summary::GroupSummary;
 pub(crate) use self::node_group::Group;
 pub use self::reports::placement::{PlacedNode, Placement, PlannedStep, Reception};

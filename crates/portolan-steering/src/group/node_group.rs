@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use portolan_core::{Generation, Resource};
 
+use super::deletions::Deletions;
 use super::fleet::following::{self, Follower};
 use super::fleet::membership::Membership;
 use super::fleet::summary::GroupSummary;
@@ -18,7 +19,7 @@ use super::restored_rollout::RestoredRollout;
 use super::retention::Retention;
 use super::rollout::{self, GroupRollout};
 use super::staging::Staging;
-use super::state::GroupState;
+use super::state::{GroupState, timeline};
 use crate::archive::Archive;
 use crate::configuration::{Config, ConfigId};
 use crate::fleet::{Cohort, Fleet, Past, View};
@@ -36,6 +37,7 @@ pub(crate) struct Group {
     pub(super) rollout: GroupRollout,
     pub(super) restored_rollout: Option<RestoredRollout>,
     pub(super) arrivals: Arrivals,
+    pub(super) deletions: Deletions,
     pub(super) quarantine: GroupQuarantine,
     pub(super) membership: Membership,
     pub(super) follower: Follower,
@@ -69,6 +71,7 @@ impl Group {
             rollout: GroupRollout::default(),
             restored_rollout: RestoredRollout::of(&state),
             arrivals: Arrivals::default(),
+            deletions: Deletions::default(),
             quarantine: GroupQuarantine::default(),
             membership,
             follower: Follower::default(),
@@ -232,7 +235,7 @@ impl Group {
         self.state.follow_clock();
         let archive = &self.state.archive;
         Past {
-            timeline: archive.timeline.clone(),
+            timeline: timeline::of(archive).into_owned(),
             changes: archive.history.iter().map(|config| config.since).collect(),
         }
     }

@@ -104,8 +104,12 @@ impl GroupRollout {
             // The group is large here, but the replicas with the model may have few of its nodes. A report keeps them from taking
             // the verdict of a cohort.
             change = Some(RolloutChange::Report(settings.replica, Report::default()));
-        } else if judge.is_abandoned(now) && state.store_error.is_none() {
-            // The replicas with the target have stopped, so the model of this one takes its place.
+        } else if judge.is_abandoned(now)
+            && state.store_error.is_none()
+            && state.decisions().history.is_empty()
+        {
+            // The replicas with the target have stopped, so the model of this one takes its place. A record with a history has
+            // left that model, and waits for a new one or for an operator.
             change = Some(RolloutChange::Replace(model));
         }
         if let Some(change) = change

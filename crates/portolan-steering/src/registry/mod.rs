@@ -1,9 +1,10 @@
 //! The groups of a replica: their names, their lifetime, and the watch on the decision store.
 
 pub(crate) mod key;
+pub(crate) mod recorded;
 
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Deref;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, Weak};
@@ -18,6 +19,7 @@ use tokio::time::sleep;
 use crate::archive::Archive;
 use crate::clock::{Boot, is_step};
 use crate::coordinator::Coordinator;
+use crate::decisions::Decisions;
 use crate::driver::Driver;
 use crate::driver::stores::{RETRY, Stores};
 use crate::fleet::Fleet;
@@ -55,6 +57,10 @@ struct State {
     entries: BTreeMap<String, Entry>,
     /// The groups with decisions in the store; `None` until it has answered. Other groups need not wait for it.
     listed: Option<Arc<BTreeMap<String, u64>>>,
+    /// The records whose groups have had no node on any replica for a day.
+    deserted: BTreeSet<String>,
+    /// The revisions and decisions of the records whose groups have no model here. `None` until a caller needs them.
+    unfollowed: Option<BTreeMap<String, (u64, Decisions)>>,
     /// The groups that lost their last node and kept their history, oldest first, and whether that has only one configuration.
     absent: VecDeque<(String, bool)>,
     tasks: JoinSet<()>,
@@ -326,6 +332,7 @@ impl Groups {
 
     async fn expire_records(&self) -> Result<(), StoreError> {
         let records = &self.stores.records;
+        let mut deserted = BTreeSet::new();
         for name in records.list().await?.1.keys() {
             let (revision @ 1.., Ok(mut record)) = records.read(name).await? else {
                 continue;
@@ -335,14 +342,24 @@ impl Groups {
             let is_idle = record.decisions.is_idle() && record.decisions.denied.is_empty();
             // A record and its group can differ in the suffix of their names.
             let groups = key::names(name, record.key);
-            let is_used = groups
-                .iter()
-                .filter_map(|group| self.get(group))
-                // A small group among many lets its idle record expire, and needs no writes from then on.
-                .any(|driver| {
-                    driver.has_record(name) && (!is_idle || driver.group().wants_record())
-                });
-            if is_used && age >= HOUR * RENEWAL {
+            let mut drivers = groups.iter().filter_map(|group| self.get(group));
+            // A small group among many lets its idle record expire, and needs no writes from then on.
+            let user = drivers.find(|driver| {
+                driver.has_record(name) && (!is_idle || driver.group().wants_record())
+            });
+            let has_nodes = user
+                .as_ref()
+                .is_some_and(|driver| !driver.group().streams.is_empty());
+            let last_used = record.last_used.get_or_insert(record.written);
+            let unused_for = now.duration_since(*last_used).unwrap_or_default();
+            if has_nodes {
+                *last_used = now;
+            } else if unused_for >= HOUR * IDLE_EXPIRY {
+                deserted.insert(name.clone());
+            }
+            // The renewal by a replica without nodes does not show that the group is in use.
+            let is_due = age >= HOUR * RENEWAL || (has_nodes && unused_for >= HOUR * RENEWAL);
+            if user.is_some() && is_due {
                 record.written = now;
                 records.write(name, revision, &mut record, None).await?;
             } else if age >= HOUR * if is_idle { IDLE_EXPIRY } else { EXPIRY } {
@@ -354,6 +371,7 @@ impl Groups {
                     .await?;
             }
         }
+        lock(&self.state).deserted = deserted;
         Ok(())
     }
 }

@@ -239,6 +239,16 @@ impl Rollout {
         !self.reports.is_empty()
     }
 
+    pub(crate) fn has_reported_ack(&self) -> bool {
+        self.reports.iter().any(|(_, report)| report.acked > 0)
+    }
+
+    pub(crate) fn has_reported_nack(&self) -> bool {
+        self.reports
+            .iter()
+            .any(|(_, report)| !report.nacked.is_empty())
+    }
+
     pub(crate) fn pass(&mut self) {
         self.step += 1;
         self.overtaken.retain(|(_, step)| *step > self.step);

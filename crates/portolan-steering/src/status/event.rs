@@ -47,7 +47,7 @@ pub enum EventKind {
     Quarantined,
     /// A quarantined resource changed, or an operator released it.
     QuarantineEnded,
-    /// A replica with a newer release made a decision that this release does not know.
+    /// An outdated command was dropped after an outage of the store, or a newer release made a decision that this one does not know.
     Other,
 }
 

@@ -46,7 +46,8 @@ pub enum HoldCause {
     Restored,
     /// The group is rolled back.
     Rollback,
-    /// This replica has another model than the one that the replicas have decided on.
+    /// This replica has another model than the one that the replicas have decided on, usually because its source lags. Its nodes
+    /// get the same configuration as those of the other replicas.
     ReplicasDiffer,
     /// This replica lacks a secret of the older configuration that the nodes get.
     MissingSecret,

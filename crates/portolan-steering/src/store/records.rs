@@ -51,6 +51,9 @@ pub(crate) struct Record {
     /// Earlier releases stored none.
     #[serde(default)]
     pub(crate) key: Option<u64>,
+    /// About the last time at which the group had a node on any replica. Earlier releases stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_used: Option<SystemTime>,
 }
 
 /// The need of a group for a record. Clients can choose their groups, so the store only gets new records up to a limit.
@@ -124,6 +127,7 @@ impl Default for Record {
             decisions: Decisions::default(),
             content: Content::default(),
             key: None,
+            last_used: None,
         }
     }
 }

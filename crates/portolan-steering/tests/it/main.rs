@@ -27,6 +27,7 @@ mod remote;
 mod rollback;
 mod rollout;
 mod secrets;
+mod shared_history;
 mod shared_quarantine;
 mod shared_rollout;
 mod standby;

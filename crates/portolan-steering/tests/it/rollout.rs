@@ -257,7 +257,7 @@ async fn a_restarted_replica_continues_in_the_same_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_with_an_outdated_model_does_not_stop_the_rollout_for_long() {
+async fn the_rollout_of_a_skipped_model_ends_with_the_next_model_or_a_release() {
     for stops in [false, true] {
         let store = MemoryStore::default();
         let (current, mut envoys) = fleet(in_steps().with_decisions(store.clone()), 4).await;
@@ -269,6 +269,16 @@ async fn a_replica_with_an_outdated_model_does_not_stop_the_rollout_for_long() {
         match stops {
             true => drop(lagging),
             false => _ = lagging.publish(&model("c")),
+        }
+        if stops {
+            // No replica can tell which of the two models is newer, so time does not decide.
+            run(&mut envoys, 60).await;
+            assert_eq!(routes(&envoys), "ccca");
+            assert_eq!(
+                current.holds(),
+                [HoldCause::ReplicasDiffer, HoldCause::Rollout]
+            );
+            current.0.steering().release(GROUP).await.unwrap();
         }
         run(&mut envoys, 35).await;
         assert_eq!(routes(&envoys), "cccc");

@@ -118,6 +118,16 @@ impl Group {
                 state.decide(DecisionChange::Model(target));
             }
         }
+        // The group is about to get its record, whose history starts with a model.
+        if self.state.is_live()
+            && self.awaits_record()
+            && self.state.decisions().history.is_empty()
+            && let Some(target) = self.state.target()
+            && target.is_recorded
+        {
+            self.state.decide(DecisionChange::Model(target));
+        }
+        self.guard_pending_model();
         is_lost
     }
 

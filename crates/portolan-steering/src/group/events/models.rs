@@ -15,18 +15,19 @@ use std::time::Duration;
 use portolan_core::Snapshot;
 
 use crate::archive::{Archive, Circumstances};
-use crate::configuration::compose::compose;
+use crate::configuration::compose::{compose, removed_secrets};
 use crate::configuration::stored_ids::fits_id;
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, ConfigId};
 use crate::decisions::DecisionChange;
+use crate::group::deletions::Guard;
 use crate::group::fleet::following::Follower;
 use crate::group::node_group::Group;
 use crate::group::reports::notices::update_notice;
 use crate::group::retention::{self, ParkedBecause};
 use crate::group::staging::Hurry;
 use crate::group::state::Origin;
-use crate::group::state::variants::Variants;
+use crate::group::state::variants::{Variants, has_secret};
 use crate::quarantine::empties_backend;
 use crate::rollout::RolloutChange;
 
@@ -63,9 +64,16 @@ impl Group {
     }
 
     /// Takes a snapshot from the publisher. With `waits_for_disk`, nodes get it after the next write.
-    pub(crate) fn set_model(&mut self, snapshot: Snapshot, waits_for_disk: bool) -> ConfigId {
+    pub(crate) fn set_model(
+        &mut self,
+        snapshot: Snapshot,
+        guard: Option<Guard>,
+        waits_for_disk: bool,
+    ) -> ConfigId {
         self.state.follow_clock();
         self.unpark();
+        let last_published = self.newest_model().filter(|_| !self.is_restored());
+        let last_published = last_published.map(|model| model.id);
         let state = &mut self.state;
         let types = &state.settings.types;
         let mut model = types.config(snapshot, state.settings.clock.time());
@@ -85,6 +93,10 @@ impl Group {
             state.has_stored_config = false;
         }
         let id = model.id;
+        // A change of endpoints does not take back the confirmation of a deletion.
+        if last_published != Some(id) {
+            self.deletions.guard = guard;
+        }
         let is_new = current.is_none_or(|current| !current.snapshot.same_content(&model.snapshot));
         if waits_for_disk && is_new {
             self.staging.add(model);
@@ -200,8 +212,58 @@ impl Group {
         }
     }
 
-    /// Makes this the model from which the nodes are served.
+    /// Makes this the model from which the nodes are served, unless it deletes too much of what other replicas serve.
     fn adopt(&mut self, model: &Config) {
+        let previous = self.state.model_id();
+        let is_proposed = previous != Some(model.id) || !self.state.is_live();
+        if is_proposed && let Some(base) = self.deletions.replacement(&self.state, model, previous)
+        {
+            self.replace_denied(model, &base);
+            return;
+        }
+        if previous != Some(model.id) {
+            self.deletions.denied = None;
+        }
+        self.replace_model(model);
+    }
+
+    /// Compares a model that the store does not have yet with the record that was just read.
+    pub(super) fn guard_pending_model(&mut self) {
+        let state = &self.state;
+        if !state.is_live() || !state.has_pending_decisions() {
+            return;
+        }
+        if let Some(model) = state.archive.model().cloned()
+            && let Some(base) = self.deletions.replacement(state, &model, None)
+        {
+            self.replace_denied(&model, &base);
+        }
+        if self.deletions.denied.is_some() {
+            self.state.archive.ledger.withdraw_models();
+        }
+    }
+
+    fn replace_denied(&mut self, denied: &Config, base: &Config) {
+        self.deletions.denied = Some(denied.id);
+        self.replace_model(base);
+        let state = &mut self.state;
+        state
+            .archive
+            .history
+            .retain(|config| config.id != denied.id);
+        state.is_unsaved = true;
+        // A base without its secrets would break running nodes, so it counts as a stored snapshot.
+        let removed = removed_secrets(&base.snapshot, &denied.snapshot, &state.settings);
+        if removed
+            .iter()
+            .any(|(_, name)| !has_secret(&base.snapshot, name))
+        {
+            state.origin = Origin::Disk;
+            state.has_stored_config = true;
+        }
+    }
+
+    fn replace_model(&mut self, model: &Config) {
         let circumstances = self.circumstances();
         let state = &mut self.state;
         // The previous snapshot, if only endpoints, secrets or runtime layers change.

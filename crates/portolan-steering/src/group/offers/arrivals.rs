@@ -47,6 +47,8 @@ enum Situation {
     Untried,
     Rollout,
     FailedRollout,
+    /// The shared store fails, so a node from another replica can have a newer configuration than this replica knows of.
+    Isolated,
 }
 
 impl Arrivals {
@@ -258,6 +260,9 @@ impl Situation {
         }
         // Replicas that share their decisions run each rollout together, so no model is untried, and a failure concerns them all.
         if state.settings.is_shared {
+            if state.is_isolated() && !has_decided_alone(state) {
+                return Self::Isolated;
+            }
             return Self::Binding;
         }
         if decisions.has_failed_rollout() {
@@ -270,6 +275,25 @@ impl Situation {
         }
         Self::Binding
     }
+}
+
+/// Whether a command or a verdict waits for the store. It applies to all nodes of this replica.
+fn has_decided_alone(state: &GroupState) -> bool {
+    let mut pending = state.archive.ledger.pending().iter();
+    pending.any(|(change, _)| match change.bare() {
+        DecisionChange::Rollout(_, change) => matches!(
+            change,
+            RolloutChange::Complete
+                | RolloutChange::Conclude
+                | RolloutChange::Fail(_)
+                | RolloutChange::FailShared(..)
+                | RolloutChange::Nacked { .. }
+        ),
+        DecisionChange::Rollback { .. }
+        | DecisionChange::FleetRollback { .. }
+        | DecisionChange::Release(_) => true,
+        _ => false,
+    })
 }
 
 /// Whether the group only serves its model because it has no nodes.

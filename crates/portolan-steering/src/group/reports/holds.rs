@@ -6,13 +6,16 @@ use portolan_core::Withheld;
 
 use super::notices::{Notice, update_notice};
 use crate::configuration::ConfigId;
-use crate::decisions::Until;
+use crate::decisions::{Phase, Until};
 use crate::group::node_group::Group;
 use crate::group::offers::arrivals;
 use crate::group::quarantine::searches;
 use crate::group::state::{GroupState, Origin};
 use crate::quarantine::Suspect;
 use crate::status::hold::{Hold, HoldCause};
+
+/// During a rollout, a replica may lack the model for this time without a hold. A ConfigMap can arrive 90 s late.
+const USUAL_LAG: Duration = Duration::from_secs(120);
 
 /// The holds of one group.
 struct Holds<'a> {
@@ -51,6 +54,7 @@ impl Group {
         holds.add_notice(HoldCause::NameClash, &notices.name_clash);
         holds.add_unsearchable(state);
         holds.add_phase(state, model.since);
+        self.add_lag(&mut holds, model.since);
         for suspect in &state.decisions().quarantine.0 {
             // A suspect is no hold while it lacks a quorum, or if only other replicas still need it.
             if !self.quarantine.protected_clients(state, suspect).is_empty() {
@@ -61,6 +65,35 @@ impl Group {
         }
         holds.list.sort_by_key(|hold| hold.cause);
         holds.list
+    }
+
+    fn add_lag(&self, holds: &mut Holds<'_>, model_since: SystemTime) {
+        let state = &self.state;
+        let (Some(model), Some(served)) = (state.model_id(), state.served()) else {
+            return;
+        };
+        let decisions = state.decisions();
+        let since = decisions.since().unwrap_or(model_since).max(model_since);
+        let clock = &state.settings.clock;
+        // A stored model is not the content of the source, which may be up to date.
+        let other_model = state.model_of_other_replicas().filter(|_| state.is_live());
+        let difference = match (&decisions.phase, other_model) {
+            (Phase::Follow, _) if served != model => format!("the nodes get {served}"),
+            (Phase::Follow, _) | (_, None) => return,
+            (Phase::Rollout(_), Some(other)) => {
+                let judge = self.rollout.judge();
+                if judge.is_some_and(|judge| judge.is_abandoned(clock.elapsed())) {
+                    format!("the rollout is for {other}, and no replica with that model reports")
+                } else if clock.time().duration_since(since).unwrap_or_default() >= USUAL_LAG {
+                    format!("the rollout is for {other}, so the nodes here are no canaries")
+                } else {
+                    return;
+                }
+            }
+            (_, Some(other)) => format!("the group has gone on to {other}"),
+        };
+        let text = format!("the model of this replica is {model}, but {difference}");
+        holds.add(HoldCause::ReplicasDiffer, text, since);
     }
 
     fn add_store_holds(&self, holds: &mut Holds<'_>) {
@@ -180,9 +213,9 @@ impl Holds<'_> {
         );
     }
 
-    /// Adds the holds that follow from a rollback, a rollout, or the model of another replica.
+    /// Adds the holds that follow from a rollback or a rollout.
     fn add_phase(&mut self, state: &GroupState, model_since: SystemTime) {
-        let (Some(model), Some(served)) = (state.model_id(), state.served()) else {
+        let Some(served) = state.served() else {
             return;
         };
         let decisions = state.decisions();
@@ -221,9 +254,6 @@ impl Holds<'_> {
         } else if let Some(rollout) = decisions.rollout() {
             let text = format!("rollout of {} in step {}", rollout.to, rollout.step + 1);
             self.add(HoldCause::Rollout, text, since);
-        } else if served != model {
-            let text = format!("the model of this replica is {model}, but the nodes get {served}");
-            self.add(HoldCause::ReplicasDiffer, text, since.max(model_since));
         }
     }
 }

@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use portolan_core::Snapshot;
 
+use crate::archive::Period;
 use crate::configuration::ConfigId;
 use crate::decisions::Until;
 use crate::group::node_group::Group;
 use crate::group::offers::arrivals;
-use crate::group::state::GroupState;
+use crate::group::state::{GroupState, timeline};
 use crate::group::stream::Stream;
 use crate::rollout::Rollout;
 use crate::rollout::plan::{RolloutPlan, Step};
@@ -26,6 +27,8 @@ pub struct Placement {
     pub canaries: Option<ConfigId>,
     /// The end of the rollback in effect.
     pub until: Option<Until>,
+    /// The model of the other replicas, if this replica lags.
+    pub other_model: Option<ConfigId>,
 }
 
 /// A node of this replica during a rollout.
@@ -58,21 +61,25 @@ pub struct Reception {
     pub id: ConfigId,
     /// The number of later periods in the timeline, if the configuration was ever assigned to all nodes.
     pub periods_ago: Option<usize>,
-    /// Whether a node of this replica ACKed it.
+    /// Whether a node ACKed it.
     pub has_ack: bool,
-    /// Whether a node of this replica NACKed it, apart from its quarantined parts.
+    /// Whether a node NACKed it, apart from its quarantined parts.
     pub has_nack: bool,
     /// Its replacement on the nodes, if parts of it were in a quarantine that has ended. A rollback to it sends this configuration.
     pub stand_in: Option<ConfigId>,
     /// Whether no node of this replica could answer it. The nodes may have had it from another replica.
     pub had_no_nodes: bool,
+    /// Whether it was rolled back.
+    pub is_denied: bool,
+    /// Whether the record that the replicas share lists it as served. This replica can lack its content.
+    pub is_in_record: bool,
 }
 
 impl Group {
     pub(crate) fn placement(&self) -> Option<Placement> {
         let state = &self.state;
         let served = state.served()?;
-        let since = match state.archive.timeline.last() {
+        let since = match timeline::of(&state.archive).last() {
             Some(period) if period.config == served => Some(period.since),
             _ => None,
         };
@@ -80,6 +87,7 @@ impl Group {
             served,
             since,
             canaries: state.rollout_target(),
+            other_model: state.model_of_other_replicas(),
             until: state.decisions().rollback().map(|(until, _)| until),
         })
     }
@@ -104,8 +112,17 @@ impl Group {
 
     pub(crate) fn receptions(&mut self) -> Vec<Reception> {
         let state = &mut self.state;
-        let ids = Vec::from_iter(state.archive.configs().map(|config| config.id));
-        ids.into_iter().map(|id| reception(state, id)).collect()
+        let mut ids = Vec::from_iter(state.archive.configs().map(|config| config.id));
+        // A command must know these configurations even without their content, or it would choose an older one.
+        for served in state.decisions().history.served() {
+            if !ids.contains(&served.config) {
+                ids.push(served.config);
+            }
+        }
+        let periods = timeline::of(&state.archive).into_owned();
+        ids.into_iter()
+            .map(|id| reception(state, id, &periods))
+            .collect()
     }
 
     /// A configuration without its quarantined pieces. `None` if it has none.
@@ -148,7 +165,7 @@ fn place(
     })
 }
 
-fn reception(state: &mut GroupState, id: ConfigId) -> Reception {
+fn reception(state: &mut GroupState, id: ConfigId, periods: &[Period]) -> Reception {
     let sent_instead = state.sent_instead_of(id);
     let archive = &state.archive;
     // A rollback to the configuration has a period of the one that is sent instead, unless that one has its own entry.
@@ -156,7 +173,7 @@ fn reception(state: &mut GroupState, id: ConfigId) -> Reception {
         Some(sent) if !archive.history.iter().any(|config| config.id == sent) => sent,
         _ => id,
     };
-    let mut periods = archive.timeline.iter().rev();
+    let mut periods = periods.iter().rev();
     let periods_ago = periods.position(|period| period.config == id || period.config == alias);
     let mut reception = Reception {
         id,
@@ -166,11 +183,22 @@ fn reception(state: &mut GroupState, id: ConfigId) -> Reception {
         has_nack: false,
         stand_in: sent_instead,
         had_no_nodes: false,
+        is_in_record: false,
+        is_denied: state.decisions().denied.contains(&id),
     };
     if let Some(answers) = archive.answers_to(id) {
         reception.has_ack = answers.has_ack;
         reception.has_nack = answers.is_nacked();
         reception.had_no_nodes = answers.had_no_nodes && !answers.has_ack && !answers.has_nack;
+    }
+    for served in state.decisions().history.served() {
+        if served.config == id {
+            reception.is_in_record = true;
+            reception.has_ack |= served.has_ack;
+            reception.has_nack |= served.has_nack;
+            // The rollout has passed on other replicas, so the silence of the own nodes does not count against it.
+            reception.had_no_nodes = !reception.has_ack && !reception.has_nack;
+        }
     }
     reception
 }

@@ -24,6 +24,7 @@ impl Group {
         for config in state.archive.history.iter().rev() {
             history.push(past_config(state, config));
         }
+        add_configs_of_other_replicas(state, &mut history);
         // The served configuration can be older than the history, or come from another replica.
         if !history.iter().any(|config| config.id == served)
             && let Some(config) = state.archive.config(served)
@@ -132,6 +133,20 @@ impl Group {
             clients,
             withheld_with: withheld_with(&self.state, suspect).unwrap_or_default(),
         })
+    }
+}
+
+/// Adds the configurations that all nodes had although the source of this replica did not. The model stays the first entry.
+fn add_configs_of_other_replicas(state: &GroupState, history: &mut Vec<PastConfig>) {
+    let shared = &state.decisions().history;
+    for id in shared.with_content() {
+        if history.iter().all(|past| past.id != id)
+            && let Some(config) = state.archive.config(id)
+        {
+            let is_newer = |past: &&PastConfig| shared.position(past.id) > shared.position(id);
+            let newer = history.iter().skip(1).take_while(is_newer).count();
+            history.insert(1 + newer, past_config(state, config));
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The data that all rules of a group work on: its configurations, its decisions and its streams.
 
 pub(super) mod streams;
+pub(super) mod timeline;
 pub(super) mod variants;
 
 use std::sync::Arc;
@@ -90,6 +91,15 @@ impl GroupState {
 
     pub(in crate::group) fn model_id(&self) -> Option<ConfigId> {
         Some(self.archive.model()?.id)
+    }
+
+    /// The model of the record, if this replica has another one.
+    pub(in crate::group) fn model_of_other_replicas(&self) -> Option<ConfigId> {
+        let decisions = self.decisions();
+        if decisions.history.is_empty() || decisions.model == self.model_id() {
+            return None;
+        }
+        decisions.model
     }
 
     /// The model as the target of a change.
@@ -254,7 +264,11 @@ impl GroupState {
     /// The configuration of the group at the revision of a fleet's rollback, or the reason why the group cannot return to it.
     pub(crate) fn resolve(&mut self, resolver: &Resolver) -> Result<ConfigId, String> {
         let at_revision = self.archive.model().and_then(|model| {
-            resolver.target(&self.archive.timeline, model.id, model.label.as_deref())
+            resolver.target(
+                &timeline::of(&self.archive),
+                model.id,
+                model.label.as_deref(),
+            )
         });
         let Some(to) = at_revision else {
             return Err("this replica did not serve the group at that revision".to_owned());

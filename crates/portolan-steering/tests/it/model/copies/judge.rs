@@ -66,6 +66,13 @@ impl Judge {
         self.permitted.contains(&version)
     }
 
+    /// Whether a node loses a version that the fleet has never completed, and keeps at least the version of the fleet.
+    pub(super) fn returns_to_fleet(&self, from: Option<u32>, to: Option<u32>) -> bool {
+        let served = self.served.iter();
+        let versions = Vec::from_iter(served.map(|(id, _)| self.versions.get(id).copied()));
+        !versions.contains(&from) && Some(&to) >= versions.last()
+    }
+
     /// Models have no order, so two kinds of late reads look like changes of the source.
     pub(super) fn watch_read(&mut self, read: &Read) {
         let arrives_late = read.is_late || !read.reaches_store;

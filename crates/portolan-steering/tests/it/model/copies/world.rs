@@ -49,6 +49,8 @@ struct Proxy {
     envoy: Envoy,
     site: usize,
     version: Option<u32>,
+    /// Whether the node has got its version from a replica without the store.
+    is_from_outage: bool,
 }
 
 impl Site {
@@ -89,6 +91,7 @@ impl World {
                 envoy: replica.connect(node, EnvoyMux::ALL[number % 3]),
                 site,
                 version: None,
+                is_from_outage: false,
             });
         }
         world.pass(3).await;
@@ -201,7 +204,16 @@ impl World {
         let mut words = routes.split(' ');
         let now = words.find_map(|word| word.strip_prefix("rev=")?.parse().ok());
         let last = std::mem::replace(&mut proxy.version, now);
-        if now >= last || now.is_some_and(|now| self.judge.permits(now)) {
+        if now == last {
+            return;
+        }
+        let is_outage = !self.sites[proxy.site].reaches_store();
+        let was_from_outage = std::mem::replace(&mut proxy.is_from_outage, is_outage);
+        // A replica without the store starts a rollout alone. The rollout of the fleet need not have the same canaries.
+        if was_from_outage && self.judge.returns_to_fleet(last, now) {
+            return;
+        }
+        if now > last || now.is_some_and(|now| self.judge.permits(now)) {
             return;
         }
         let steering = self.sites[proxy.site].replica.0.steering();
