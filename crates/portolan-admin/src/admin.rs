@@ -240,6 +240,7 @@ impl Admin {
             store: self.origins.groups.clone(),
             steering: self.origins.steering.clone(),
             blocking: Blocking::new(),
+            fleet: Arc::clone(&fleet),
         };
         let desk = Desk {
             commands: self.commands.clone(),

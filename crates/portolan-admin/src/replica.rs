@@ -75,6 +75,16 @@ impl Replica {
         &self.0.name
     }
 
+    /// Whether the admin service answers, if only to ask for a token.
+    #[doc(hidden)]
+    pub async fn is_running(&self) -> bool {
+        let mut request = Request::new(Body::empty());
+        *request.uri_mut() = Uri::from_static("/api/v1/progress?node=");
+        let response = self.send(request, LIST_TIMEOUT).await;
+        // The address of a deleted pod can pass to another server.
+        matches!(response, Ok((StatusCode::OK | StatusCode::UNAUTHORIZED, _)))
+    }
+
     /// The replica's own nodes as JSON, or the reason why it is unreachable.
     pub(crate) async fn nodes(&self) -> Result<Bytes, String> {
         self.get("/api/v1/fleet").await

@@ -53,7 +53,7 @@ impl Desk {
                 .then(|| format!("{to} was itself rolled back before")),
         );
         warnings.extend(
-            (status.model == to)
+            (history.newest_model() == to)
                 .then(|| format!("{to} is the newest model, so this only freezes the group")),
         );
         warnings.extend(doubt(target, history.streams_with(to)));

@@ -40,6 +40,9 @@ impl Desk {
             );
             plan.report.warnings.push(warning);
         }
+        let steering = self.steering()?;
+        let lagging = statuses.iter().filter_map(|status| lag(&steering, status));
+        plan.report.warnings.extend(lagging.take(MAX_WARNINGS));
         if let [status] = &statuses[..] {
             let history = self.histories.of(&status.name)?;
             // This replica can lack the configuration that the nodes have.
@@ -230,6 +233,15 @@ impl Desk {
             .extend(outdated.into_iter().chain(warning));
         Ok((plan, statuses))
     }
+}
+
+/// The warning if a release sends a model that the group has left.
+fn lag(steering: &Steering, status: &GroupStatus) -> Option<String> {
+    let GroupStatus { name, model, .. } = status;
+    let other = steering.placement(name)?.other_model?;
+    Some(format!(
+        "this replica lags: group {name:?} has gone on to {other}, but the release sends {model} to the nodes of all replicas"
+    ))
 }
 
 fn withheld(sent: &Entry) -> Option<String> {

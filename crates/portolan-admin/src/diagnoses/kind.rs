@@ -181,7 +181,7 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     (
         DiagnosisKind::ReplicasDiffer,
         "Replicas have different models",
-        "Check the source of each replica.",
+        "The source of the named replica lags: bring it up to date. Its nodes get the same configuration as all others. If its model is the one that you want, run `portolan release` for the group against that replica.",
     ),
     (
         DiagnosisKind::MissingSecret,

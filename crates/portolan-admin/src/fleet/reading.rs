@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use http::HeaderValue;
+use portolan_steering::HoldCause;
 use tokio::time::Instant;
 
 use super::assignments::Assignments;
@@ -38,6 +39,11 @@ impl Reading {
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
         let diagnoses = fleet.origins.diagnoses();
         let mut problems = lines(&diagnoses);
+        if scope == Scope::Fleet
+            && let Some(name) = &fleet.replica
+        {
+            name_lagging_replica(&mut problems, name);
+        }
         let mut notes = Notes::default();
         let mut other_replicas = Vec::new();
         for answer in answers {
@@ -92,6 +98,15 @@ impl Reading {
     /// The replica of a node, unless it is this one.
     pub(crate) fn replica_of(&self, node: &str) -> Option<&Replica> {
         self.elsewhere.get(node)
+    }
+}
+
+/// Only the problems of other replicas have a name. Behind a load balancer, the reader cannot know which replica has answered.
+fn name_lagging_replica(own_problems: &mut [ProblemJson], name: &str) {
+    for problem in own_problems {
+        if problem.cause == HoldCause::ReplicasDiffer.name() {
+            problem.reason += &format!("; this replica is {name}");
+        }
     }
 }
 

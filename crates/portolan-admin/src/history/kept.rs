@@ -38,7 +38,11 @@ impl History {
     /// The earlier configuration that most streams keep. Fails if there are several.
     pub(super) fn kept_by_most(&self) -> Result<Option<&Entry>, Problem> {
         let streams = |entry: &Entry| self.streams_with(entry.json.id);
-        let older = self.entries[1..].iter().filter(|entry| !entry.json.denied);
+        let model = self.newest_model();
+        let older = self
+            .entries
+            .iter()
+            .filter(|entry| entry.json.id != model && !entry.json.denied);
         let most = older.clone().map(streams).max().unwrap_or_default();
         let mut candidates = older.filter(|entry| most > 0 && streams(entry) == most);
         match (candidates.next(), candidates.next()) {

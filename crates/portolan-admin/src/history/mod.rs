@@ -12,6 +12,7 @@ mod drains;
 mod explain;
 mod fields;
 mod kept;
+mod previous;
 mod updates;
 
 use std::collections::BTreeMap;
@@ -36,8 +37,10 @@ use crate::api::{
     ChangeCounts, ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach,
 };
 use crate::blocking::Blocking;
+use crate::fleet::Fleet;
 use crate::groups::{GroupStore, label};
 use crate::query::Query;
+use crate::replica::Scope;
 use crate::reply::{Json, Problem};
 
 /// The number of digits from which the start of an id names an entry.
@@ -49,6 +52,7 @@ pub(crate) struct Histories {
     pub(crate) store: Option<Arc<dyn GroupStore>>,
     pub(crate) steering: Option<Steering>,
     pub(crate) blocking: Blocking,
+    pub(crate) fleet: Arc<Fleet>,
 }
 
 impl Histories {
@@ -72,9 +76,20 @@ impl Histories {
             .as_ref()
             .and_then(|store| store.configurations(group));
         let published = published.unwrap_or_default();
+        let steering = self.steering.as_ref();
+        let receptions = steering
+            .map(|steering| steering.receptions(group))
+            .unwrap_or_default();
+        let placement = steering.and_then(|steering| steering.placement(group));
+        let others = self.fleet.others(Scope::Fleet);
         let steered = self.steering.as_ref().and_then(|steering| {
             let status = steering.status(group)?;
-            Some(Entry::all_steered(steering, &status, &published))
+            Some(Entry::all_steered(
+                steering,
+                &status,
+                &receptions,
+                &published,
+            ))
         });
         let kept = self
             .steering
@@ -83,6 +98,9 @@ impl Histories {
         let history = History {
             kept: kept.unwrap_or_default(),
             name: group.to_owned(),
+            receptions,
+            other_model: placement.and_then(|placement| placement.other_model),
+            other_replicas: others.iter().map(|other| other.name().to_owned()).collect(),
             steered: steered.is_some(),
             entries: steered.unwrap_or_else(|| Entry::all_published(group, &published)),
         };
@@ -102,6 +120,11 @@ pub(crate) struct History {
     entries: Vec<Entry>,
     /// See [`Steering::kept_configs`].
     kept: BTreeMap<Option<ConfigId>, usize>,
+    /// Also of the configurations whose content only other replicas have. Empty without steering.
+    receptions: Vec<Reception>,
+    /// The model of the other replicas, if this replica lags.
+    pub(crate) other_model: Option<ConfigId>,
+    other_replicas: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -140,6 +163,11 @@ impl History {
             entry.json.label.as_deref() == Some(name)
                 || (name.len() >= MIN_PREFIX && entry.json.id.to_string().starts_with(name))
         };
+        if !self.entries.iter().any(|entry| is_meant(&entry))
+            && let Some(id) = self.served_elsewhere(name)
+        {
+            return Err(self.lacks_content(id));
+        }
         let name = portolan_core::LogLimit::cut(name);
         let group = &self.name;
         match self.entries.iter().filter(is_meant).collect::<Vec<_>>()[..] {
@@ -163,42 +191,6 @@ impl History {
         served.unwrap_or_else(|| self.model())
     }
 
-    /// The last earlier configuration that all nodes had. If nodes lack the model, they still have that one. A repeated
-    /// rollback therefore does not go further back by accident.
-    fn previous(&self) -> Result<&Entry, Problem> {
-        if let Some(kept) = self.kept_by_most()? {
-            return Ok(kept);
-        }
-        let older = &self.entries[1..];
-        let served = older.iter().find(|entry| entry.json.served);
-        // A node that NACKs all recent configurations must not send the group back to the time before them.
-        let is_nack_lasting = self
-            .model()
-            .reception
-            .is_some_and(|reception| reception.has_nack);
-        // For the nodes, the removal of a quarantined change from the source changes nothing.
-        let is_same = |entry: &Entry| entry.stand_in() == Some(self.model().json.id);
-        let candidates = older
-            .iter()
-            .filter(|entry| !entry.json.denied && !is_same(entry));
-        let ranked = candidates.filter_map(|entry| {
-            let Some(reception) = entry.reception else {
-                return Some(((false, false, 0), entry));
-            };
-            let is_nacked = reception.has_nack && !is_nack_lasting;
-            // On a standby, the last ACK can be much older than the configurations that the nodes have had since.
-            let is_untested = !reception.has_ack && !reception.had_no_nodes;
-            Some(((is_untested, is_nacked, reception.periods_ago?), entry))
-        });
-        let best = || Some(ranked.min_by_key(|(rank, _)| *rank)?.1);
-        served.or_else(best).ok_or_else(|| {
-            let group = &self.name;
-            Problem::not_found(format!(
-                "group {group:?} has no earlier configuration on this replica that all its nodes had"
-            ))
-        })
-    }
-
     /// Names the resources that have changed since an entry was replaced, and that a rollback to it leaves alone.
     pub(crate) fn updates_since(&self, entry: &Entry) -> Option<String> {
         describe_updates(
@@ -213,9 +205,9 @@ impl Entry {
     fn all_steered(
         steering: &Steering,
         status: &GroupStatus,
+        receptions: &[Reception],
         published: &[PastPublication],
     ) -> Vec<Self> {
-        let receptions = steering.receptions(&status.name);
         let rollout = status.rollout.as_ref();
         let entries = status.history.iter().filter_map(|config| {
             let mut published = published.iter().rev();

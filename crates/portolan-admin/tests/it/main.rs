@@ -21,4 +21,5 @@ mod page;
 mod released;
 mod replicas;
 mod secrets;
+mod shared_history;
 mod transitions;

@@ -334,6 +334,11 @@ impl Poller {
             self.protect();
             self.publish(true).map_err(io::Error::other)?;
         }
+        if let Some(resources) = &self.published
+            && let Ok(shared) = &resources.common
+        {
+            self.groups.follow_records(shared);
+        }
         let result = self.withheld().map_or(Ok(()), Err);
         let is_first = !had_published && self.published.is_some();
         if self.result.replace(result.clone()).as_ref() == Some(&result) && !is_first {

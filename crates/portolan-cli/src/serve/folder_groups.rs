@@ -3,11 +3,15 @@
 //! A standby replica has no nodes. It still needs the history of each folder, or it could not take a rollback before a failover.
 //! It also cannot tell whether the nodes of another replica use a vanished folder. Such a folder therefore stays *in reserve* for a
 //! while: its group keeps its resources and its history, and nothing is denied. With its first node, it is a vanished folder in use.
+//!
+//! With etcd, a group without a folder can have all its nodes on other replicas. This replica finds the group by its record, and
+//! follows it too, so that a command has the present files here.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use portolan::ControlPlane;
+use portolan::core::Snapshot;
 use portolan::steering::Steering;
 use portolan::translator::Publisher;
 
@@ -27,6 +31,8 @@ pub(super) struct FolderGroups {
     /// The folders that exist, and the vanished ones that are still in use or in reserve.
     known: BTreeSet<String>,
     registered: BTreeSet<String>,
+    /// The groups without a folder that are registered because of their records.
+    recorded: BTreeSet<String>,
     /// The folders in reserve and when they vanished, oldest first. They stay registered.
     reserve: VecDeque<(String, Instant)>,
     /// Without the deletion guard, a node must not get the resources of a vanished folder.
@@ -40,6 +46,7 @@ impl FolderGroups {
             steering: plane.steering().cloned(),
             known: BTreeSet::new(),
             registered: BTreeSet::new(),
+            recorded: BTreeSet::new(),
             reserve: VecDeque::new(),
             is_guarded,
         }
@@ -124,6 +131,35 @@ impl FolderGroups {
             self.publisher.serve_group(name);
         }
         self.registered = next;
+    }
+
+    /// Registers the groups that have a record and no folder. Such a group gets the `shared` files.
+    pub(super) fn follow_records(&mut self, shared: &Snapshot) {
+        let Some(steering) = &self.steering else {
+            return;
+        };
+        let Some(groups) = steering.recorded_groups(steering.config_id(shared)) else {
+            return;
+        };
+        let mut next = BTreeSet::new();
+        for group in groups {
+            // The group may have a folder that this replica has not got yet. The shared files alone would then be a new model for it.
+            let gets_shared_files = group.has_had_model
+                || self.recorded.contains(&group.name)
+                || steering.was_used_recently(&group.name);
+            if gets_shared_files && !self.is_known(&group.name) {
+                next.insert(group.name);
+            }
+        }
+        for name in self.recorded.difference(&next) {
+            if !self.registered.contains(name) {
+                self.publisher.release_group(name);
+            }
+        }
+        for name in next.difference(&self.recorded) {
+            self.publisher.serve_group(name);
+        }
+        self.recorded = next;
     }
 
     fn is_in_use(&self, group: &String) -> bool {
