@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use self::readiness::Readiness;
 use self::registration::Registration;
 use self::report::Report;
+use crate::pages::Pages;
 use crate::{Etcd, EtcdSource};
 
 /// Makes a control plane one of several replicas.
@@ -62,7 +63,7 @@ pub struct Membership {
     reports: TcpListener,
     max_lag: Duration,
     registered: watch::Sender<Vec<Registration>>,
-    admins: watch::Sender<Vec<portolan_admin::Replica>>,
+    pages: Pages,
 }
 
 impl Membership {
@@ -86,7 +87,7 @@ impl Membership {
             reports,
             max_lag: Duration::from_secs(5),
             registered: watch::Sender::default(),
-            admins: watch::Sender::default(),
+            pages: Pages::default(),
         })
     }
 
@@ -101,7 +102,7 @@ impl Membership {
     /// `http://xds-0.xds:18001`. For TLS between the pages, use [`Admin::with_replicas`] instead.
     pub fn share_admin(&mut self, admin: Admin, url: impl Into<String>) -> Admin {
         self.own.admin_url = Some(url.into());
-        let admins = self.admins.subscribe();
+        let admins = self.pages.listed.subscribe();
         admin
             .with_replica(self.own.name())
             .with_replicas(move || admins.borrow().clone())
@@ -120,9 +121,10 @@ impl Membership {
         xds.set_ready(false);
         Box::pin(async move {
             let registrations = EtcdSource::new(&self.etcd, &self.prefix, Registration::read_all);
-            let (registered, admins) = (self.registered.clone(), self.admins.clone());
+            let registered = self.registered.clone();
+            let pages = self.pages.registered.clone();
             let replicas = Follower::spawn("replicas", registrations, move |all| {
-                admins.send_replace(all.iter().filter_map(Registration::admin).collect());
+                pages.send_replace(all.iter().filter_map(Registration::page).collect());
                 registered.send_replace(all);
             });
             let ready = watch::Sender::new(false);
@@ -138,6 +140,7 @@ impl Membership {
             };
             tokio::select! {
                 _ = signal => {}
+                never = self.pages.follow() => match never {},
                 never = self.own.maintain(&self.etcd, &self.prefix) => match never {},
                 never = Report::serve(&self.reports, report) => match never {},
                 never = balance => match never {},

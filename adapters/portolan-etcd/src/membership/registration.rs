@@ -54,14 +54,9 @@ impl Registration {
         self.replica().authority()
     }
 
-    pub(super) fn admin(&self) -> Option<portolan_admin::Replica> {
-        let url = self.admin_url.as_ref()?;
-        portolan_admin::Replica::new(self.name(), url)
-            .inspect_err(|error| {
-                let (url, error) = (LogLimit::cut(url), LogLimit::cut(error));
-                tracing::warn!(url, error, "invalid URL of a fleet page");
-            })
-            .ok()
+    /// The name and the URL of the fleet page.
+    pub(super) fn page(&self) -> Option<(String, String)> {
+        Some((self.name(), self.admin_url.clone()?))
     }
 
     pub(super) async fn maintain(&self, etcd: &Etcd, prefix: &str) -> Infallible {

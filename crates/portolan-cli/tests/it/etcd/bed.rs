@@ -61,13 +61,29 @@ impl Etcd {
 }
 
 /// The resources, the token and the stores of all replicas.
-pub(super) struct Files(TempDir);
+pub(super) struct Files {
+    directory: TempDir,
+    resources: &'static str,
+}
 
 impl Files {
     /// Starts with the hosts `blog` and `shop`, which answer `1`, and the host `api`, which has this backend.
     pub(super) fn new(backend: SocketAddr) -> Self {
-        let files = Self(TempDir::new().unwrap());
-        fs::create_dir_all(files.path("resources/edge")).unwrap();
+        Self::with_resources_in("resources/edge", backend)
+    }
+
+    /// The layout of a ConfigMap.
+    pub(super) fn without_folders(backend: SocketAddr) -> Self {
+        Self::with_resources_in("resources", backend)
+    }
+
+    fn with_resources_in(resources: &'static str, backend: SocketAddr) -> Self {
+        let directory = TempDir::new().unwrap();
+        let files = Self {
+            directory,
+            resources,
+        };
+        fs::create_dir_all(files.path(resources)).unwrap();
         fs::write(files.path("token"), TOKEN).unwrap();
         let ads = json!({"ads": {}, "resource_api_version": "V3"});
         let extensions = "type.googleapis.com/envoy.extensions.filters";
@@ -91,7 +107,7 @@ impl Files {
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.directory.path().join(name)
     }
 
     pub(super) fn set_hosts(&self, blog: &str, shop: &str) {
@@ -124,7 +140,7 @@ impl Files {
 
     fn write(&self, name: &str, resources: &Value) {
         fs::write(self.path("new"), resources.to_string()).unwrap();
-        fs::rename(self.path("new"), self.path("resources/edge").join(name)).unwrap();
+        fs::rename(self.path("new"), self.path(self.resources).join(name)).unwrap();
     }
 }
 

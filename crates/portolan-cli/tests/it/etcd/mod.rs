@@ -5,6 +5,8 @@ mod bed;
 #[cfg(feature = "etcd")]
 mod faults;
 #[cfg(feature = "etcd")]
+mod lag;
+#[cfg(feature = "etcd")]
 mod setup;
 
 use crate::operate::expect;
