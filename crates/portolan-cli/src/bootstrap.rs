@@ -173,6 +173,11 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
     }
     let mut bootstrap = build::bootstrap(node(&args, group)?, server);
     if args.load_reports {
+        if args.replica.len() > 1 {
+            complain(
+                "warning: with several --replica, the load reports and the xDS stream of an Envoy can reach different replicas after a restart. --check-error-rates then lacks these reports, and can fail a valid change. Use --host with a load balancer that keeps each client on one replica",
+            );
+        }
         bootstrap = bootstrap.with_load_reports();
     }
     // With --ca, the authority already has the verified name.

@@ -1,3 +1,4 @@
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -209,6 +210,12 @@ impl XdsServer {
     #[doc(hidden)]
     pub fn set_secret_search(&self, search: fn(&str, &[u8]) -> Vec<Vec<u8>>) {
         self.0.nack_secrets.set_search(search);
+    }
+
+    /// Stores the means by which the check of error rates reaches other replicas. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_load_exchange(&self, exchange: impl Any + Send + Sync) {
+        let _ = self.0.load_exchange.set(Box::new(exchange));
     }
 
     /// For how long the connections of a replaced listener are assumed to continue, see [`SafeTimes::with_drain_time`].

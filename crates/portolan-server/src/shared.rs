@@ -1,4 +1,5 @@
-use std::sync::Arc;
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
 
 use portolan_core::Source;
 use portolan_engine::SessionConfig;
@@ -29,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) drain: Drain,
     pub(crate) ignored_fetches: IgnoredFetches,
     pub(crate) nack_secrets: NackSecrets,
+    /// Passes a value from steering to the check of error rates. This crate knows neither of them.
+    pub(crate) load_exchange: OnceLock<Box<dyn Any + Send + Sync>>,
     pub(crate) unacked: UnackedAtDisconnect,
     pub(crate) recent_streams: RecentStreams,
     /// The start of the clock of all sessions, so that their time limits continue after a reconnect.
@@ -77,6 +80,7 @@ impl Shared {
             drain: Drain::new(),
             ignored_fetches: IgnoredFetches::default(),
             nack_secrets: NackSecrets::default(),
+            load_exchange: OnceLock::new(),
             unacked: UnackedAtDisconnect::default(),
             recent_streams: RecentStreams::default(),
             epoch: tokio::time::Instant::now(),

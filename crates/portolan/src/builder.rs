@@ -337,6 +337,12 @@ where
             None => (None, writer, source),
         };
         let xds = server.serving(self.sources.around(source)).build();
+        #[cfg(feature = "steering")]
+        if let Some(steering) = &steering
+            && let Some(exchange) = steering.load_exchange()
+        {
+            xds.set_load_exchange(exchange);
+        }
         #[cfg(feature = "files")]
         xds.set_secret_search(portolan_files::secret_values);
         let publish_loop =

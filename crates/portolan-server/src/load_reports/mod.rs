@@ -140,6 +140,13 @@ impl LoadReports {
         self.0.server.observatory.status().note_error_rate_check();
     }
 
+    /// The value of `XdsServer::set_load_exchange`, if it has this type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exchange<T: 'static>(&self) -> Option<&T> {
+        self.0.server.load_exchange.get()?.downcast_ref()
+    }
+
     /// Logs a warning if the canaries of a group have a cluster that is in no report.
     #[doc(hidden)]
     pub fn warn_of_unreported(group: &str, clusters: &[ResourceSet]) {

@@ -1,6 +1,9 @@
 //! Compares the failed and the unfinished requests of the canaries with those of the other nodes.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+use portolan_steering::Load;
 
 use super::sample::{Requests, Sample};
 
@@ -11,6 +14,8 @@ const MIN_ERRORS: u64 = 5;
 const COARSE: f64 = 0.1;
 /// Further clusters only count in the total.
 const MAX_CLUSTERS: usize = 4096;
+/// The same in the report to other replicas.
+const MAX_SHARED_CLUSTERS: usize = 128;
 
 /// The requests of the canaries, or of the other nodes.
 #[derive(Clone, Debug, Default)]
@@ -29,14 +34,43 @@ impl Sums {
     pub(super) fn add(&mut self, sample: &Sample, is_first: bool) {
         for (name, requests) in sample.clusters.iter() {
             self.total.add(*requests);
-            if let Some(known) = self.clusters.get_mut(name) {
-                known.add(*requests);
-            } else if self.clusters.len() < MAX_CLUSTERS {
-                self.clusters.insert(name.clone(), *requests);
-            }
+            self.add_cluster(name, *requests);
         }
         if is_first {
             self.in_progress = self.in_progress.saturating_add(sample.in_progress);
+        }
+    }
+
+    /// Adds the nodes of another replica.
+    pub(super) fn add_load(&mut self, load: &Load) {
+        self.total.add(Requests::from_array(load.total));
+        self.in_progress = self.in_progress.saturating_add(load.in_progress);
+        for (name, requests) in &load.clusters {
+            self.add_cluster(name, Requests::from_array(*requests));
+        }
+    }
+
+    /// These sums for other replicas.
+    pub(super) fn to_load(&self) -> Load {
+        // If a cluster that always fails were left out, it would count against the canaries.
+        let mut clusters = Vec::from_iter(&self.clusters);
+        clusters.sort_by_key(|(_, requests)| Reverse((requests.failed, requests.count())));
+        let shared = clusters.into_iter().take(MAX_SHARED_CLUSTERS);
+        Load {
+            total: self.total.to_array(),
+            in_progress: self.in_progress,
+            clusters: shared
+                .map(|(name, requests)| (name.to_string(), requests.to_array()))
+                .collect(),
+            ..Load::default()
+        }
+    }
+
+    fn add_cluster(&mut self, name: &str, requests: Requests) {
+        if let Some(known) = self.clusters.get_mut(name) {
+            known.add(requests);
+        } else if self.clusters.len() < MAX_CLUSTERS {
+            self.clusters.insert(name.into(), requests);
         }
     }
 

@@ -5,12 +5,13 @@
 //! the canaries must lose about 60 % of their requests instead of a third.
 
 mod errors;
+mod recent;
 mod sample;
 #[cfg(test)]
 mod tests;
 mod volume;
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,11 +19,12 @@ use std::time::Duration;
 
 use portolan_core::internal::lock;
 use portolan_server::LoadReports;
-use portolan_steering::{Canary, ConfigId};
+use portolan_steering::{Canary, ConfigId, Load, LoadExchange};
 use tokio::sync::broadcast::{self, error::RecvError};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::errors::Sums;
+use self::recent::Recent;
 use self::sample::Sample;
 use self::volume::{History, Volumes};
 
@@ -30,6 +32,8 @@ use self::volume::{History, Volumes};
 const BACKLOG: usize = 4096;
 /// The rollouts whose last rates of the other nodes are remembered.
 const MAX_BASELINES: usize = 64;
+/// How often a replica reports the requests of its nodes to the others during a rollout.
+const SHARE_EVERY: Duration = Duration::from_secs(2);
 
 /// A [health check](crate::steering::RolloutPlan::with_health_check) that fails if the canaries have more errors than the other nodes.
 ///
@@ -58,7 +62,7 @@ const MAX_BASELINES: usize = 64;
 /// # }
 /// ```
 ///
-/// It reads the [load reports](LoadReports) of this replica, and compares:
+/// It reads the [load reports](LoadReports), and compares:
 ///
 /// - the share of failed requests, in all clusters together and in each one. A connection failure and a status of 500 or more are errors.
 /// - the share of requests that never finish, for example because their clients time out first.
@@ -69,6 +73,9 @@ const MAX_BASELINES: usize = 64;
 /// `ORIGINAL_DST` clusters, so the log and the fleet page have a warning if the nodes have one.
 ///
 /// Each call takes two intervals of the reports, and at most the [longest wait](Self::with_max_wait). Clones share the reports.
+///
+/// If the replicas of a [`ControlPlane`](crate::ControlPlane) share their decisions, the other nodes include those of all replicas. A call
+/// can then take 4 s longer. Each node must send its load reports to the replica that has its xDS stream.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct ErrorRateCheck {
@@ -86,6 +93,8 @@ struct Shared {
     /// The requests of the other nodes by rollout, for the steps without other nodes. Newest first.
     baselines: Mutex<VecDeque<(ConfigId, Sums)>>,
     history: Mutex<History>,
+    /// `None` without other replicas.
+    exchange: Mutex<Option<LoadExchange>>,
 }
 
 /// The canaries or the other nodes.
@@ -108,6 +117,7 @@ impl ErrorRateCheck {
                 is_following: AtomicBool::new(false),
                 baselines: Mutex::default(),
                 history: Mutex::default(),
+                exchange: Mutex::default(),
             }),
         }
     }
@@ -154,12 +164,35 @@ impl ErrorRateCheck {
     pub fn follow(&self, loads: &LoadReports) {
         // The server owns the plan with this check, so the check must not own the reports and their server.
         let mut reports = loads.subscribe();
-        let shared = Arc::clone(&self.shared);
         self.shared.is_following.store(true, Ordering::Relaxed);
         loads.judge_rollouts();
+        let exchange = loads.exchange::<LoadExchange>().cloned();
+        lock(&self.shared.exchange).clone_from(&exchange);
+        let check = self.clone();
         tokio::spawn(async move {
-            while let Some(report) = reports.next().await {
-                shared.add(Sample::of(&report));
+            let Some(exchange) = exchange else {
+                while let Some(report) = reports.next().await {
+                    check.shared.add(Sample::of(&report));
+                }
+                return;
+            };
+            let mut recent = Recent::default();
+            let mut due = Instant::now() + SHARE_EVERY;
+            loop {
+                match timeout_at(due, reports.next()).await {
+                    Ok(Some(report)) => {
+                        let sample = Sample::of(&report);
+                        recent.add(sample.clone());
+                        check.shared.add(sample);
+                    }
+                    Ok(None) => return,
+                    Err(_) => {}
+                }
+                if Instant::now() >= due {
+                    recent.forget_older_than(check.max_wait);
+                    exchange.report(&|nodes| check.measure(&recent, nodes));
+                    due = Instant::now() + SHARE_EVERY;
+                }
             }
         });
     }
@@ -188,22 +221,75 @@ impl ErrorRateCheck {
         if is_first_call {
             LoadReports::warn_of_unreported(&canary.group, &canary.clusters);
         }
-        self.compare(rollout, &canary.nodes, &canary.others).await
+        let exchange = lock(&self.shared.exchange).clone();
+        let Some(exchange) = exchange else {
+            return self.compare(rollout, &canary.nodes, &canary.others).await;
+        };
+        let (sides, usual) = self.observe(&canary.nodes, &canary.others).await?;
+        let judge = || self.judge(rollout, &sides, &usual, &exchange.loads(canary));
+        let lacks_comparison =
+            || sides[1].sums.total.count() == 0 && exchange.loads(canary).is_empty();
+        if lacks_comparison() {
+            // Another replica may be about to report its nodes.
+            let mut deadline = Instant::now() + 2 * SHARE_EVERY;
+            while lacks_comparison() && Instant::now() < deadline {
+                sleep(SHARE_EVERY / 8).await;
+                if exchange.is_interrupted() {
+                    deadline = Instant::now() + 2 * SHARE_EVERY;
+                }
+            }
+        } else if judge().is_err() && exchange.loads(canary).iter().any(|load| !load.is_past) {
+            // A backend may have begun to fail for all nodes, which the sums of other replicas show later.
+            sleep(2 * SHARE_EVERY).await;
+        }
+        judge()
     }
 
-    /// The lists of nodes are sorted.
+    /// The check without other replicas. The lists of nodes are sorted.
     async fn compare(
         &self,
         rollout: ConfigId,
         canaries: &[String],
         others: &[String],
     ) -> Result<(), String> {
+        let (sides, usual) = self.observe(canaries, others).await?;
+        self.judge(rollout, &sides, &usual, &[])
+    }
+
+    /// The next reports of the canaries and the other nodes, and the usual rate of each node.
+    async fn observe<'a>(
+        &self,
+        canaries: &'a [String],
+        others: &'a [String],
+    ) -> Result<([Side; 2], HashMap<&'a str, f64>), String> {
         if !self.shared.is_following.load(Ordering::Relaxed) {
             return Err("the check has no load reports; call `ErrorRateCheck::follow`".to_owned());
         }
         let usual = lock(&self.shared.history).rates([canaries, others]);
-        let [canaries, others] = self.collect([canaries, others]).await;
-        let baseline = self.baseline(rollout, others.sums);
+        Ok((self.collect([canaries, others]).await, usual))
+    }
+
+    /// `elsewhere` has the other nodes of the other replicas.
+    fn judge(
+        &self,
+        rollout: ConfigId,
+        [canaries, others]: &[Side; 2],
+        usual: &HashMap<&str, f64>,
+        elsewhere: &[Load],
+    ) -> Result<(), String> {
+        let mut sums = others.sums.clone();
+        let mut nodes_elsewhere = Vec::new();
+        for load in elsewhere.iter().filter(|load| !load.is_past) {
+            sums.add_load(load);
+            nodes_elsewhere.extend(&load.nodes);
+        }
+        let mut baseline = self.baseline(rollout, sums);
+        // A replica whose first canaries come with the last step has no baseline from the step before.
+        if baseline.total.count() == 0 {
+            for load in elsewhere {
+                baseline.add_load(load);
+            }
+        }
         canaries.sums.compare(&baseline, self.tolerance)?;
         if self.allows_idle {
             Ok(())
@@ -213,8 +299,21 @@ impl ErrorRateCheck {
                 "no canary sent a load report to this replica within {wait:?}; enable load reports in their bootstrap"
             ))
         } else {
-            volume::compare([&canaries.nodes, &others.nodes], &usual)
+            volume::compare([&canaries.nodes, &others.nodes], usual, &nodes_elsewhere)
         }
+    }
+
+    /// The requests of these sorted nodes for other replicas, if they have any.
+    fn measure(&self, recent: &Recent, nodes: &[String]) -> Option<Load> {
+        let side = recent.of(nodes, self.min_requests.max(1));
+        if side.sums.total.count() == 0 {
+            return None;
+        }
+        let usual = lock(&self.shared.history).rates([nodes, &[]]);
+        Some(Load {
+            nodes: volume::to_loads(&side.nodes, &usual),
+            ..side.sums.to_load()
+        })
     }
 
     async fn collect(&self, nodes: [&[String]; 2]) -> [Side; 2] {
@@ -237,17 +336,14 @@ impl ErrorRateCheck {
                 Ok(Err(RecvError::Lagged(_))) => continue,
                 _ => return sides,
             };
-            let has = |nodes: &&[String]| {
-                nodes
-                    .binary_search_by(|node| node.as_str().cmp(&sample.node))
-                    .is_ok()
-            };
             let is_new = sample.received.saturating_duration_since(began) >= sample.interval;
-            if let Some(side) = nodes.iter().position(has).filter(|_| is_new) {
+            if let Some(side) = nodes
+                .iter()
+                .position(|side| sample.is_of(side))
+                .filter(|_| is_new)
+            {
                 interval = interval.max(sample.interval);
-                let Side { nodes, sums } = &mut sides[side];
-                sums.add(&sample, !nodes.contains_key(&sample.node));
-                nodes.entry(sample.node.clone()).or_default().add(&sample);
+                sides[side].add(&sample);
             }
         }
     }
@@ -271,6 +367,17 @@ impl ErrorRateCheck {
 impl Default for ErrorRateCheck {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+impl Side {
+    fn add(&mut self, sample: &Sample) {
+        self.sums
+            .add(sample, !self.nodes.contains_key(&sample.node));
+        self.nodes
+            .entry(sample.node.clone())
+            .or_default()
+            .add(sample);
     }
 }
 

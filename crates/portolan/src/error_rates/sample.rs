@@ -67,6 +67,13 @@ impl Sample {
         }
     }
 
+    /// The nodes are sorted.
+    pub(super) fn is_of(&self, nodes: &[String]) -> bool {
+        nodes
+            .binary_search_by(|node| node.as_str().cmp(&self.node))
+            .is_ok()
+    }
+
     pub(super) fn total(&self) -> Requests {
         let mut total = Requests::default();
         self.clusters
@@ -77,6 +84,18 @@ impl Sample {
 }
 
 impl Requests {
+    pub(super) fn from_array([issued, finished, failed]: [u64; 3]) -> Self {
+        Self {
+            issued,
+            finished,
+            failed,
+        }
+    }
+
+    pub(super) fn to_array(self) -> [u64; 3] {
+        [self.issued, self.finished, self.failed]
+    }
+
     pub(super) fn add(&mut self, other: Self) {
         self.issued = self.issued.saturating_add(other.issued);
         self.finished = self.finished.saturating_add(other.finished);

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_steering::NodeLoad;
 use tokio::time::Instant;
 
 use super::errors::{SIGNIFICANT, deviance};
@@ -16,6 +17,8 @@ const MEMORY: Duration = Duration::from_secs(300);
 /// A node has a usual rate after reports for this time.
 const MIN_HISTORY: Duration = Duration::from_secs(15);
 const MAX_NODES: usize = 100_000;
+/// The nodes in the report to other replicas.
+const MAX_SHARED_NODES: usize = 32;
 /// The least deviation of a healthy node from its expected number of requests, as a share: if that number follows from the node's
 /// usual rate, and if all nodes are taken to be equal. A few other nodes can agree by chance.
 const SPREAD: f64 = 0.2;
@@ -81,21 +84,56 @@ impl Volume {
     }
 }
 
+/// Some of these nodes, for other replicas.
+pub(super) fn to_loads(nodes: &Volumes, usual: &HashMap<&str, f64>) -> Vec<NodeLoad> {
+    let mut loads = Vec::new();
+    for (id, volume) in nodes.iter().take(MAX_SHARED_NODES) {
+        loads.push(NodeLoad {
+            requests: volume.requests as u64,
+            milliseconds: (volume.seconds * 1000.0) as u64,
+            usual_per_hour: usual.get(&**id).map(|rate| (rate * 3600.0) as u64),
+        });
+    }
+    loads
+}
+
 /// Fails if the canaries send fewer requests than their usual rates and the present traffic of the other nodes predict.
-pub(super) fn compare(sides: [&Volumes; 2], usual: &HashMap<&str, f64>) -> Result<(), String> {
+/// `elsewhere` are the other nodes on other replicas.
+pub(super) fn compare(
+    sides: [&Volumes; 2],
+    usual: &HashMap<&str, f64>,
+    elsewhere: &[NodeLoad],
+) -> Result<(), String> {
+    let mut sides = sides.map(|side| {
+        Vec::from_iter(
+            side.iter()
+                .map(|(id, volume)| (*volume, usual.get(&**id).copied())),
+        )
+    });
+    for node in elsewhere {
+        let volume = Volume {
+            requests: node.requests as f64,
+            seconds: node.milliseconds as f64 / 1000.0,
+        };
+        sides[1].push((
+            volume,
+            node.usual_per_hour.map(|usual| usual as f64 / 3600.0),
+        ));
+    }
     // The requests of each node, and its weight. A node without a usual rate may have had the change since its start.
-    let weigh = |rate: &dyn Fn(&str) -> Option<f64>| {
-        sides.map(|side| {
-            let nodes = side.iter().filter(|(_, volume)| volume.seconds > 0.0);
-            let nodes = nodes
-                .filter_map(|(id, volume)| Some((volume.requests, rate(id)? * volume.seconds)));
+    let weigh = |same_rate: Option<f64>| {
+        sides.each_ref().map(|side| {
+            let nodes = side.iter().filter(|(volume, _)| volume.seconds > 0.0);
+            let nodes = nodes.filter_map(|(volume, usual)| {
+                Some((volume.requests, same_rate.or(*usual)? * volume.seconds))
+            });
             nodes.collect::<Vec<_>>()
         })
     };
-    let mut weighed = weigh(&|node| usual.get(node).copied());
+    let mut weighed = weigh(None);
     let mut spread = SPREAD;
     if weighed[0].is_empty() || weighed[1].iter().all(|(_, weight)| *weight == 0.0) {
-        (weighed, spread) = (weigh(&|_| Some(1.0)), BLIND_SPREAD);
+        (weighed, spread) = (weigh(Some(1.0)), BLIND_SPREAD);
     }
     let sum = |nodes: &[(f64, f64)], term: &dyn Fn(f64, f64) -> f64| -> f64 {
         nodes

@@ -4,6 +4,8 @@ mod change_times;
 mod compat;
 #[cfg(feature = "store")]
 mod ending;
+#[cfg(all(feature = "load-reports", feature = "steering"))]
+mod error_rates;
 mod released;
 mod secrets;
 mod sparse;
