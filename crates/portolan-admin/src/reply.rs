@@ -86,6 +86,11 @@ impl Problem {
         self
     }
 
+    pub(crate) fn with_suffix(mut self, suffix: &str) -> Self {
+        self.text += suffix;
+        self
+    }
+
     /// The error of a part as that of the whole, for which the code no longer holds.
     pub(crate) fn with_prefix(self, prefix: &str) -> Self {
         Self::new(self.status, format!("{prefix}: {}", self.text))

@@ -1,6 +1,6 @@
 //! Rolls one group or the whole fleet back.
 
-use portolan_steering::{ConfigId, GroupRollback, Revision, Until};
+use portolan_steering::{ConfigId, GroupRollback, Revision, SteeringError, Until};
 
 use super::Desk;
 use super::plan::{Plan, nothing_to_do};
@@ -118,7 +118,9 @@ impl Desk {
             ));
         }
         let steering = self.steering()?;
-        let preview = steering.preview_fleet_rollback(&to).map_err(problem)?;
+        let others = self.histories.other_replicas();
+        let preview = steering.preview_fleet_rollback(&to);
+        let preview = preview.map_err(|error| refusal(error, others.as_deref()))?;
         let is_repeated = steering
             .fleet_status()
             .rollback
@@ -129,12 +131,7 @@ impl Desk {
             )));
         }
         let mut warnings = Vec::new();
-        if let Some((group, reason)) = preview.unavailable.first() {
-            warnings.push(format!(
-                "groups that cannot be rolled back: {}, such as {group:?} ({reason}); their running nodes keep their configuration, and new nodes get none",
-                preview.unavailable.len()
-            ));
-        }
+        warnings.extend(unavailable(&preview.unavailable, others.as_deref()));
         if preview.unchanged > 0 {
             warnings.push(format!(
                 "groups that keep their configuration, but get no later change either: {}",
@@ -168,6 +165,27 @@ impl Desk {
         (plan.report.warnings, plan.report.diff) = (warnings, diff);
         Ok(plan)
     }
+}
+
+fn refusal(error: SteeringError, other_replicas: Option<&str>) -> Problem {
+    let problem = problem(error);
+    match other_replicas {
+        Some(names) => problem.with_suffix(&format!(". The other replicas are {names}")),
+        None => problem,
+    }
+}
+
+/// The warning about the groups for which this replica has no target.
+fn unavailable(groups: &[(String, String)], other_replicas: Option<&str>) -> Option<String> {
+    let (group, reason) = groups.first()?;
+    let groups = format!("{}, such as {group:?} ({reason})", groups.len());
+    let effect = "their running nodes keep their configuration, and new nodes get none";
+    Some(match other_replicas {
+        Some(names) => format!(
+            "groups that this preview lacks: {groups}. They are rolled back too if a replica that shares its decisions has their target, so read the preview on {names}. Otherwise {effect}"
+        ),
+        None => format!("groups that cannot be rolled back: {groups}; {effect}"),
+    })
 }
 
 fn title(named: &Entry, sent: &Entry) -> String {

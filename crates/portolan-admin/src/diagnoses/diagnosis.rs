@@ -101,10 +101,17 @@ impl Diagnosis {
         let is_of_store = matches!(kind, DiagnosisKind::Store | DiagnosisKind::StoreDamaged);
         diagnosis.group = (!is_of_store || !hold.group.is_empty()).then(|| hold.group.clone());
         let until = || steering.placement(&hold.group)?.until;
+        let lags = || {
+            steering
+                .placement(&hold.group)
+                .is_some_and(|placement| placement.other_model.is_some())
+        };
         // Each group gets its own command unless one decision holds them all, because another team may have rolled a group back.
         let command = match kind {
             // The correction ends such a rollback. A release would send the bad model again.
             DiagnosisKind::Rollback if until() == Some(Until::ModelChanges) => None,
+            // A release would send the old model of this replica to all nodes.
+            DiagnosisKind::Rollback if lags() => None,
             // Without a rollback of the fleet, a failed rollout holds the group. A release would repeat it in all its groups.
             DiagnosisKind::NoEarlierConfig if !is_fleet_rolled_back => None,
             DiagnosisKind::Rollback | DiagnosisKind::NoEarlierConfig => {

@@ -181,12 +181,12 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     (
         DiagnosisKind::ReplicasDiffer,
         "Replicas have different models",
-        "The source of the named replica lags: bring it up to date. Its nodes get the same configuration as all others. If its model is the one that you want, run `portolan release` for the group against that replica.",
+        "The source of the named replica lags: bring it up to date. Until then, its nodes follow the other replicas, but get its old endpoints and secrets. If its model is the one that you want, run `portolan release` for the group against that replica.",
     ),
     (
         DiagnosisKind::MissingSecret,
         "An older configuration lacks a secret",
-        "Add the secret to the source again, or end the rollback.",
+        "Add the secret to the source again, or end the rollback. If the replica lags, bring its source up to date instead. Until then, its running nodes keep their configuration, and new nodes cannot use the named resource.",
     ),
     (
         DiagnosisKind::Quarantine,

@@ -40,7 +40,7 @@ use crate::blocking::Blocking;
 use crate::fleet::Fleet;
 use crate::groups::{GroupStore, label};
 use crate::query::Query;
-use crate::replica::Scope;
+use crate::replica::{Replica, Scope};
 use crate::reply::{Json, Problem};
 
 /// The number of digits from which the start of an id names an entry.
@@ -70,6 +70,15 @@ impl Histories {
             .with_state(self)
     }
 
+    /// Their names, for a sentence. `None` if there are none.
+    pub(crate) fn other_replicas(&self) -> Option<String> {
+        let others = self.fleet.others(Scope::Fleet);
+        if others.is_empty() {
+            return None;
+        }
+        Some(Vec::from_iter(others.iter().map(Replica::name)).join(", "))
+    }
+
     pub(crate) fn of(&self, group: &str) -> Result<History, Problem> {
         let published = self
             .store
@@ -81,7 +90,6 @@ impl Histories {
             .map(|steering| steering.receptions(group))
             .unwrap_or_default();
         let placement = steering.and_then(|steering| steering.placement(group));
-        let others = self.fleet.others(Scope::Fleet);
         let steered = self.steering.as_ref().and_then(|steering| {
             let status = steering.status(group)?;
             Some(Entry::all_steered(
@@ -100,7 +108,7 @@ impl Histories {
             name: group.to_owned(),
             receptions,
             other_model: placement.and_then(|placement| placement.other_model),
-            other_replicas: others.iter().map(|other| other.name().to_owned()).collect(),
+            other_replicas: self.other_replicas(),
             steered: steered.is_some(),
             entries: steered.unwrap_or_else(|| Entry::all_published(group, &published)),
         };
@@ -123,8 +131,8 @@ pub(crate) struct History {
     /// Also of the configurations whose content only other replicas have. Empty without steering.
     receptions: Vec<Reception>,
     /// The model of the other replicas, if this replica lags.
-    pub(crate) other_model: Option<ConfigId>,
-    other_replicas: Vec<String>,
+    other_model: Option<ConfigId>,
+    other_replicas: Option<String>,
 }
 
 #[derive(Debug)]
@@ -193,6 +201,10 @@ impl History {
 
     /// Names the resources that have changed since an entry was replaced, and that a rollback to it leaves alone.
     pub(crate) fn updates_since(&self, entry: &Entry) -> Option<String> {
+        // The model of a lagging replica can be older than the entry.
+        if self.other_model.is_some() {
+            return None;
+        }
         describe_updates(
             &entry.snapshot,
             &self.model().snapshot,

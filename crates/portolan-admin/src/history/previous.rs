@@ -72,11 +72,8 @@ impl History {
             "all nodes of group {:?} have had {id}, but this replica lacks its content; run the command on a replica whose `portolan history` lists it",
             self.name
         );
-        if !self.other_replicas.is_empty() {
-            text += &format!(
-                ". The other replicas are {}",
-                self.other_replicas.join(", ")
-            );
+        if let Some(names) = &self.other_replicas {
+            text += &format!(". The other replicas are {names}");
         }
         Problem::not_found(text)
     }

@@ -149,10 +149,19 @@ async fn all_replicas_choose_the_same_target_or_refuse() {
 
     fresh
         .steering
-        .rollback(GROUP, good, Until::ModelChanges)
+        .rollback(GROUP, good, Until::Released)
         .await
         .unwrap();
     first.settled().await;
+    for (replica, commands) in [(&first, 1), (&late, 0)] {
+        let fleet = replica.bed.json("/api/v1/fleet").await;
+        assert_eq!(
+            fleet["problems"][0]["commands"]
+                .as_array()
+                .map_or(0, Vec::len),
+            commands
+        );
+    }
     // A repeated rollback goes no further, even if its target is the model of this replica.
     assert_eq!(late.previous().await, good);
 
