@@ -181,7 +181,7 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     (
         DiagnosisKind::ReplicasDiffer,
         "Replicas have different models",
-        "The source of the named replica lags: bring it up to date. Until then, its nodes follow the other replicas, but get its old endpoints and secrets. If its model is the one that you want, run `portolan release` for the group against that replica.",
+        "The source of the named replica lags: bring it up to date. Until then, its nodes get its old endpoints and secrets. If its model is the one that you want, run `portolan release` for the group against that replica.",
     ),
     (
         DiagnosisKind::MissingSecret,
