@@ -73,7 +73,7 @@ pub(crate) struct Args {
     /// exist on this machine too.
     #[arg(long, value_name = "PATH")]
     envoy: Option<PathBuf>,
-    /// Deny each change that breaks an expectation in this file, which is read again for each change. Secrets still follow
+    /// Deny each change that breaks an expectation in this file, which is read again for each change of listeners, routes or clusters. Secrets still follow
     /// the files. So do endpoints, except those of the clusters whose requests the denied change affects.
     #[arg(long, value_name = "FILE")]
     expect: Option<PathBuf>,
