@@ -56,7 +56,9 @@ impl Warming {
 fn labelled(label: &str, clusters: impl IntoIterator<Item = Fixture>) -> Snapshot {
     let mut snapshot = Snapshot::builder();
     for cluster in clusters {
-        snapshot.insert(cluster.into()).expect("the names are distinct");
+        snapshot
+            .insert(cluster.into())
+            .expect("the names are distinct");
     }
     snapshot.set_label(CLUSTER, label);
     snapshot.build()

@@ -37,12 +37,12 @@ async fn call(
     check.shared.is_following.store(true, Ordering::Relaxed);
     let ids: Vec<_> = (0..nodes).map(|node| format!("{node:03}")).collect();
     let report = async {
-        tokio::time::sleep(INTERVAL / 2).await;
+        sleep(INTERVAL / 2).await;
         loop {
             for (node, id) in ids.iter().enumerate() {
                 load(node).inspect(|load| check.shared.add(sample(id, load)));
             }
-            tokio::time::sleep(INTERVAL).await;
+            sleep(INTERVAL).await;
         }
     };
     let id = "0000000000000001".parse().unwrap();
