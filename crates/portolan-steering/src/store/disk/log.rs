@@ -304,7 +304,7 @@ fn chain_of(entries: &[Vec<u8>]) -> i64 {
 }
 
 /// Continues a checksum. SQLite does not detect damage within values.
-pub(super) fn link(chain: i64, part: &[u8]) -> i64 {
+fn link(chain: i64, part: &[u8]) -> i64 {
     digest([&chain.to_le_bytes(), part]).cast_signed()
 }
 

@@ -10,9 +10,9 @@ use portolan_core::Snapshot;
 use portolan_core::well_known::ENDPOINT;
 use rusqlite::OptionalExtension;
 
-use super::log::link;
 use super::statements::Statements;
 use crate::archive::{Archive, ContentId, ContentReader, KnownContents, has_inline_secret};
+use crate::configuration::digest;
 
 /// The first overlay creates the table, so that a file on a full disk opens without it.
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS overlays (name TEXT PRIMARY KEY, checksum INTEGER NOT NULL, ids BLOB NOT NULL) WITHOUT ROWID";
@@ -63,7 +63,7 @@ pub(super) fn put(
     statements.get(TABLE)?.execute([])?;
     let replace = statements.get("REPLACE INTO overlays VALUES (?, ?, ?)")?;
     replace
-        .execute((group, link(checksum_of_index, ids), ids))
+        .execute((group, checksum_of_row(checksum_of_index, ids), ids))
         .map(drop)
 }
 
@@ -106,7 +106,7 @@ pub(super) fn restore(
     let (Some((checksum, ids)), Some(model)) = (row, archive.history.last_mut()) else {
         return Ok(());
     };
-    if ids.is_empty() || checksum != link(checksum_of_index, &ids) {
+    if ids.is_empty() || checksum != checksum_of_row(checksum_of_index, &ids) {
         return Ok(());
     }
     let indexed = model.snapshot.set(&ENDPOINT).cloned().unwrap_or_default();
@@ -116,6 +116,10 @@ pub(super) fn restore(
     }
     model.snapshot = model.snapshot.with_sets([(ENDPOINT, endpoints.finish())]);
     Ok(())
+}
+
+fn checksum_of_row(checksum_of_index: i64, ids: &[u8]) -> i64 {
+    digest([&checksum_of_index.to_le_bytes(), ids]).cast_signed()
 }
 
 fn has_table(statements: &mut Statements<'_>) -> rusqlite::Result<bool> {
