@@ -38,6 +38,7 @@ mod link;
 mod member;
 #[cfg(feature = "replicas")]
 mod membership;
+#[cfg(feature = "replicas")]
 mod pages;
 #[cfg(feature = "replicas")]
 mod shared_page;
