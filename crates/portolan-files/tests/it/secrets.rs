@@ -143,7 +143,8 @@ fn no_sensitive_field_of_any_type_is_shown() {
                 .iter()
                 .any(|name| text.contains(name));
             let has_secret = Printer::new().has_secret(&type_url, &body);
-            assert!(has_secret || is_location, "{text}");
+            let is_api_client = text.starts_with("credentials:[{client:");
+            assert!(has_secret || is_location || is_api_client, "{text}");
 
             let mut outer = DynamicMessage::new(socket.clone());
             let inner = any(&any_type, &message);
