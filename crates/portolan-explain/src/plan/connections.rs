@@ -97,7 +97,7 @@ impl<'a> ImpactSearch<'a> {
         let [Some(old), Some(new)] = chains else {
             return;
         };
-        // A connection that moves to another chain meets other statistics and logs, although nobody has edited them.
+        // A connection that moves to another chain meets other statistics and logs, although the change has not edited them.
         let has_moved = old.chain.matcher != new.chain.matcher
             || self.is_other_listener(old.listener, new.listener);
         let is_move_listed = has_moved && !(has_same_ways && other_settings.is_empty());

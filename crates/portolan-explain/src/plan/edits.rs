@@ -217,7 +217,7 @@ impl EditedMessage {
 
     fn of_change(change: &RequestChange) -> Vec<Self> {
         let [old, new] = change.sides().map(Explanation::assumed);
-        // Two routes with other backends differ in many settings that nobody has edited.
+        // Two routes with other backends differ in many settings that the change has not edited.
         let is_same_route = old.inputs.route_match == new.inputs.route_match;
         let is_same_end = (old.outcome, &old.clusters) == (new.outcome, &new.clusters);
         if !(is_same_end || is_same_route && old.outcome == new.outcome) {

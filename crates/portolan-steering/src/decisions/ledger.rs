@@ -213,7 +213,8 @@ impl GroupLedger {
 
     /// The configurations that the decisions need now, or may need after the pending changes.
     pub(crate) fn configs(&self) -> BTreeSet<ConfigId> {
-        let (mut ids, suspects) = (self.state().stored_configs(), &self.state().quarantine.0);
+        let mut ids = self.state().stored_configs();
+        let suspects = &self.state().quarantine.0;
         ids.extend(suspects.iter().filter_map(|it| it.proposed));
         ids.extend(self.stored().stored_configs());
         let pending = self.pending().iter();
