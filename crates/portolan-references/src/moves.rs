@@ -7,7 +7,9 @@
 //! The comparison follows the table of [`schema`] through both versions, and skips the parts with equal bytes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
+use portolan_core::internal::Segment;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Facts, Name, References, Resource, TypeUrl};
@@ -99,6 +101,12 @@ impl Moves {
     #[must_use]
     pub fn only_inserts(old: &Resource, new: &Resource) -> bool {
         const BLOCK: usize = 256;
+        // A replaced route configuration exists only as segments, which `body` would join again for each stream.
+        if let Some(old) = old.segments()
+            && let Some(new) = new.segments()
+        {
+            return only_inserts_segments(&old, &new);
+        }
         let old = old.body();
         let new = new.body();
         let blocks = old.chunks_exact(BLOCK).zip(new.chunks_exact(BLOCK));
@@ -289,6 +297,15 @@ impl Moves {
         }
         Ok(true)
     }
+}
+
+/// Equal segments are shared, so their addresses suffice.
+fn only_inserts_segments(old: &[Arc<Segment>], new: &[Arc<Segment>]) -> bool {
+    let is_same = |(old, new): &(&Arc<Segment>, &Arc<Segment>)| Arc::ptr_eq(old, new);
+    let from_start = old.iter().zip(new);
+    let from_end = old.iter().rev().zip(new.iter().rev());
+    let kept = from_start.take_while(is_same).count() + from_end.take_while(is_same).count();
+    new.len() >= old.len() && kept >= old.len()
 }
 
 /// The fields of one message.

@@ -223,9 +223,11 @@ fn a_new_filter_and_a_renamed_route_configuration_belong_to_their_existing_chain
 
 #[test]
 fn a_new_host_is_an_insertion_unless_another_host_changes_too() {
-    let hosts = Vec::from_iter((0..20).map(|at| host(&format!("h{at}"), &[&route("/", OLD)])));
-    let before = resource(&ROUTE, &hosts.concat());
-    for position in [0, 15, 20] {
+    for (count, position) in [(20, 0), (20, 15), (20, 20), (200, 0), (200, 15), (200, 200)] {
+        let hosts =
+            Vec::from_iter((0..count).map(|at| host(&format!("h{at}"), &[&route("/", OLD)])));
+        let before = resource(&ROUTE, &hosts.concat());
+        assert_eq!(before.segments().is_some(), count == 200);
         let mut after = hosts.clone();
         after.insert(position, host("shop", &[&route("/", NEW)]));
         let inserted = resource(&ROUTE, &after.concat());
