@@ -9,8 +9,11 @@ mod credentials;
 #[cfg(feature = "etcd")]
 mod replicas;
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
 use http::Uri;
 
 #[cfg(not(feature = "etcd"))]
@@ -23,7 +26,7 @@ pub(super) use self::replicas::Replicas;
 pub(super) struct EtcdArgs {
     /// Share rollouts, rollbacks and quarantines with the other replicas through the etcd members at these URLs. The command must
     /// be built with the feature `etcd`.
-    #[arg(long, value_name = "URLS", value_delimiter = ',', value_parser = endpoint)]
+    #[arg(long, value_name = "URLS", value_delimiter = ',', value_parser = Unquoted(endpoint))]
     etcd: Vec<Uri>,
     /// The start of all keys in etcd. Replicas of one control plane have the same prefix.
     #[arg(
@@ -50,7 +53,7 @@ pub(super) struct EtcdArgs {
     etcd_password_file: Option<PathBuf>,
     /// The URL at which the other replicas reach --admin of this one, such as `http://xds-0.xds:18001`. Each page then shows the
     /// whole fleet. All replicas need the same --admin-token-file.
-    #[arg(long, value_name = "URL", requires_all = ["etcd", "admin"], value_parser = page_url)]
+    #[arg(long, value_name = "URL", requires_all = ["etcd", "admin"], value_parser = Unquoted(page_url))]
     admin_url: Option<Uri>,
 }
 
@@ -72,8 +75,31 @@ impl EtcdArgs {
     }
 }
 
+/// A parser whose error leaves out the value, because an invalid URL can have a password.
+#[derive(Clone)]
+struct Unquoted(fn(&str) -> Result<Uri, &'static str>);
+
+impl TypedValueParser for Unquoted {
+    type Value = Uri;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        flag: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Uri, clap::Error> {
+        let Self(parse) = self;
+        parse(value.to_str().unwrap_or_default()).map_err(|reason| {
+            let flag = flag.map(ToString::to_string).unwrap_or_default();
+            let text = format!("invalid value for '{flag}': {reason}\n");
+            clap::Error::raw(ErrorKind::ValueValidation, text).with_cmd(command)
+        })
+    }
+}
+
 fn endpoint(text: &str) -> Result<Uri, &'static str> {
-    origin(text, &["http", "https"]).ok_or("expected a URL such as https://etcd-0.etcd:2379")
+    origin(text, &["http", "https"])
+        .ok_or("expected a URL such as https://etcd-0.etcd:2379, without a user or a path")
 }
 
 fn page_url(text: &str) -> Result<Uri, &'static str> {
@@ -101,6 +127,16 @@ fn origin(text: &str, schemes: &[&str]) -> Option<Uri> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_for_a_url_does_not_quote_its_password() {
+        let command = clap::Command::new("serve").arg(clap::Arg::new("admin").long("admin"));
+        let command = <EtcdArgs as clap::Args>::augment_args(command);
+        let line = ["serve", "--etcd", "http://user:swordfish@etcd:2379"];
+        let error = command.try_get_matches_from(line).unwrap_err().to_string();
+        assert!(error.contains("'--etcd <URLS>': expected a URL"), "{error}");
+        assert!(!error.contains("swordfish"), "{error}");
+    }
 
     #[test]
     fn a_url_has_only_a_scheme_a_host_and_a_port() {
