@@ -49,7 +49,7 @@ pub(crate) struct Args {
     port: u16,
     /// A replica of the control plane; repeat it for each one. The client prefers the replica that owns its --cluster.
     /// Envoy fails over to the others. A gRPC client does so only while it lacks a resource, as at its start: to keep it updated,
-    /// use --host with a load balancer or a DNS name for all replicas.
+    /// use --host with a load balancer in front of all replicas.
     /// With --ca, each replica needs a certificate for its own host. If you add --host, Envoy
     /// expects that name in all certificates instead, and sends it as the authority.
     #[arg(long, value_name = "HOST:PORT[=WEIGHT]", value_parser = replica, conflicts_with = "port")]

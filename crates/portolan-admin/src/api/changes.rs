@@ -45,7 +45,7 @@ pub struct ConfigurationJson {
     pub changes: Option<ChangeCounts>,
 }
 
-/// The nodes of this replica that have had a configuration.
+/// The nodes that are known to have had a configuration: those of this replica, and those in a history that replicas share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {

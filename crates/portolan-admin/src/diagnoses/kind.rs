@@ -185,7 +185,7 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     ),
     (
         DiagnosisKind::MissingSecret,
-        "An older configuration lacks a secret",
+        "The served configuration lacks a secret",
         "Add the secret to the source again, or end the rollback. If the replica lags, bring its source up to date instead. Until then, its running nodes keep their configuration, and new nodes cannot use the named resource.",
     ),
     (

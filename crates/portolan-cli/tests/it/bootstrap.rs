@@ -106,6 +106,23 @@ fn a_host_beside_the_replicas_of_a_grpc_client_is_a_warning() {
 }
 
 #[test]
+fn load_reports_to_several_replicas_are_a_warning() {
+    for (replicas, warns) in [
+        ("--replica a:1", false),
+        ("--replica a:1 --replica b:1", true),
+    ] {
+        let output = Command::new(PORTOLAN)
+            .args(["bootstrap", "--id", "a", "--load-reports"])
+            .args(replicas.split(' '))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let warning = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(warning.contains("can reach different replicas"), warns);
+    }
+}
+
+#[test]
 fn a_bootstrap_can_have_metadata_and_load_reports() {
     let text = bootstrap(&["--metadata", "track=a=b", "--load-reports"]);
     assert!(text.contains("  metadata:\n    track: a=b\n"), "{text}");

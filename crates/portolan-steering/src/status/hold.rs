@@ -49,7 +49,7 @@ pub enum HoldCause {
     /// This replica has another model than the one that the replicas have decided on, usually because its source lags. Its nodes
     /// get the same configuration as those of the other replicas.
     ReplicasDiffer,
-    /// This replica lacks a secret of the older configuration that the nodes get.
+    /// This replica lacks a secret of the configuration that the nodes get.
     MissingSecret,
     /// Only the canaries have the model. This is normal progress.
     Rollout,
