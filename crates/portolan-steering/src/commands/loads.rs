@@ -85,14 +85,6 @@ impl LoadExchange {
         }
         loads
     }
-
-    /// Whether the store fails, so that the loads of other replicas cannot arrive.
-    #[must_use]
-    pub fn is_interrupted(&self) -> bool {
-        self.0
-            .upgrade()
-            .is_some_and(|groups| groups.fleet.outage().is_some())
-    }
 }
 
 fn unreached_nodes(groups: &Groups) -> BTreeMap<ConfigId, Vec<String>> {

@@ -230,13 +230,11 @@ impl ErrorRateCheck {
         let lacks_comparison =
             || sides[1].sums.total.count() == 0 && exchange.loads(canary).is_empty();
         if lacks_comparison() {
-            // Another replica may be about to report its nodes.
-            let mut deadline = Instant::now() + 2 * SHARE_EVERY;
+            // Another replica may be about to report its nodes. The wait also ends while the store is down, because a canary
+            // whose requests fail must not keep the change for the whole outage.
+            let deadline = Instant::now() + 2 * SHARE_EVERY;
             while lacks_comparison() && Instant::now() < deadline {
                 sleep(SHARE_EVERY / 8).await;
-                if exchange.is_interrupted() {
-                    deadline = Instant::now() + 2 * SHARE_EVERY;
-                }
             }
         } else if judge().is_err() && exchange.loads(canary).iter().any(|load| !load.is_past) {
             // A backend may have begun to fail for all nodes, which the sums of other replicas show later.

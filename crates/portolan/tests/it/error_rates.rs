@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use portolan::ErrorRateCheck;
@@ -9,7 +10,7 @@ use portolan::core::node_hash::Constant;
 use portolan::prelude::well_known::CLUSTER;
 use portolan::prelude::*;
 use portolan::server::LoadReports;
-use portolan::steering::{MemoryStore, RolloutPlan, Sharing, Steering, Step};
+use portolan::steering::{RolloutPlan, Sharing, Steering, Step};
 use portolan::types::envoy::config::endpoint::v3::{ClusterStats, UpstreamLocalityStats};
 use portolan::types::envoy::service::load_stats::v3::LoadStatsRequest;
 use portolan::types::envoy::service::load_stats::v3::load_reporting_service_client::LoadReportingServiceClient;
@@ -17,6 +18,8 @@ use portolan_harness::Delta;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+
+use crate::failing_store::FailingStore;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -33,7 +36,7 @@ async fn a_lone_canary_is_compared_with_the_nodes_of_another_replica() {
                 ([500, 500], "and 400 of 2000 of the other nodes"),
                 ([10, 0], "the other nodes predicts"),
             ] {
-                let store = MemoryStore::default();
+                let store = FailingStore::default();
                 let first = start(&store, sharing, &[("canary", canary)]).await;
                 let second = start(&store, sharing, &[("a", USUAL), ("b", USUAL)]).await;
                 first.publish(2).await.unwrap();
@@ -51,8 +54,22 @@ async fn a_lone_canary_is_compared_with_the_nodes_of_another_replica() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_failing_canary_is_rolled_back_while_the_store_is_down() {
+    let store = FailingStore::default();
+    let plane = start(&store, Sharing::Never, &[("canary", [0, 1000])]).await;
+    let _second = start(&store, Sharing::Never, &[("a", USUAL)]).await;
+    store.fails.store(true, Ordering::Relaxed);
+    sleep(Duration::from_secs(60)).await;
+
+    plane.publish(2).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+    let status = plane.steering().unwrap().status("edge").unwrap();
+    assert!(status.rollback.is_some(), "{status:?}");
+}
+
 async fn start(
-    store: &MemoryStore,
+    store: &FailingStore,
     sharing: Sharing,
     nodes: &[(&'static str, Requests)],
 ) -> ControlPlane<u16, String> {

@@ -6,6 +6,8 @@ mod compat;
 mod ending;
 #[cfg(all(feature = "load-reports", feature = "steering"))]
 mod error_rates;
+#[cfg(feature = "steering")]
+mod failing_store;
 mod released;
 mod secrets;
 mod sparse;

@@ -11,7 +11,7 @@ use portolan::consistency::Checks;
 use portolan::core::Resource;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
-use portolan::steering::{DecisionStore, MemoryStore, Steering, StoreError, StoreFuture, Until};
+use portolan::steering::{Steering, Until};
 use portolan::translator::{Follower, MassDeletionGuard, SourceState};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -21,6 +21,7 @@ use tokio::time::advance;
 use super::bed::{
     ByName, Content, Database, Fault, Model, Plane, builder, denied, edge, get, start,
 };
+use crate::failing_store::FailingStore;
 
 const AGE: &str = "portolan_unpublished_change_age_seconds";
 
@@ -309,42 +310,4 @@ async fn the_problem_of_a_group_ends_when_it_has_had_no_nodes_for_the_linger_tim
     // The loop has forgotten the group, so the problem returns only after a new translation on a real thread.
     watched.plane.publisher().flush().await.unwrap();
     watched.problem("translator_failed", "", &series).await;
-}
-
-#[derive(Debug, Default)]
-struct FailingStore {
-    store: MemoryStore,
-    fails: Arc<AtomicBool>,
-}
-
-impl FailingStore {
-    fn call<'a, T: 'a>(&self, call: impl FnOnce() -> StoreFuture<'a, T>) -> StoreFuture<'a, T> {
-        match self.fails.load(Ordering::Relaxed) {
-            true => Box::pin(async { Err(StoreError::new("no leader")) }),
-            false => call(),
-        }
-    }
-}
-
-impl DecisionStore for FailingStore {
-    fn get<'a>(&'a self, key: &'a str) -> StoreFuture<'a, Option<(u64, Vec<u8>)>> {
-        self.call(|| self.store.get(key))
-    }
-
-    fn list<'a>(&'a self, prefix: &'a str) -> StoreFuture<'a, (u64, Vec<(String, u64)>)> {
-        self.call(|| self.store.list(prefix))
-    }
-
-    fn swap<'a>(
-        &'a self,
-        key: &'a str,
-        expected: u64,
-        value: Option<Vec<u8>>,
-    ) -> StoreFuture<'a, bool> {
-        self.call(|| self.store.swap(key, expected, value))
-    }
-
-    fn changed(&self, after: u64) -> StoreFuture<'_, ()> {
-        self.call(|| self.store.changed(after))
-    }
 }
