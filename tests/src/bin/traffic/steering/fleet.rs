@@ -106,6 +106,19 @@ impl Fleet {
         Ok(())
     }
 
+    /// Waits until each Envoy has requested its four types, and has ACKed their latest versions.
+    pub(super) async fn all_acked(&self) -> Result<(), TestError> {
+        let has_acked = |node: &Value| {
+            node["state"] == "latest" && node.pointer("/streams/0/types/3").is_some()
+        };
+        for (number, proxy) in self.proxies.iter().enumerate() {
+            let path = format!("/api/v1/nodes/{}", proxy.id);
+            let replica = &self.replicas[number % 2];
+            replica.json_when(&path, has_acked).await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn publish(&mut self, release: &str) -> Result<(), TestError> {
         self.command(&format!("{release} {}", self.upstream.address()))
             .await

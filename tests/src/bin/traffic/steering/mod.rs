@@ -150,6 +150,8 @@ async fn canary_nacks(fleet: &mut Fleet) -> Result<(), TestError> {
     fleet.publish("valid v7").await?;
     // The first model of a slow replica would overtake the rollout of the next one.
     fleet.reports("/restored", "false").await?;
+    // A canary that gets v8 before it has ACKed v7 on its new stream has no fallback, and does not search.
+    fleet.all_acked().await?;
     let nacks = fleet.counters("update_rejected").await?;
     fleet.publish_to_both_canaries("invalid v8").await?;
     fleet.reports("/events", "step 1: 2 nodes NACKed").await?;
