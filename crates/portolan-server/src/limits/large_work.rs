@@ -10,7 +10,7 @@ use crate::limits::peer_semaphore::PeerSemaphore;
 const CLASSES: [Size; 4] = [Size(2_000), Size(8_000), Size(32_000), Size(128_000)];
 
 /// Up to so many subscribed names do not make the work of an open stream large. The stream has read and sorted them already, and
-/// usually sends only a few of them. Changing the thread would cost about as much as such a response.
+/// usually sends only a few of them. Changing the thread would cost more than such a response.
 const MAX_SMALL_SUBSCRIPTION: usize = 8_000;
 
 /// Runs work that can take long, so that it delays no other task.
