@@ -70,7 +70,7 @@ impl Group {
         Self {
             rollout: GroupRollout::default(),
             restored_rollout: RestoredRollout::of(&state),
-            arrivals: Arrivals::default(),
+            arrivals: Arrivals::new(&state),
             deletions: Deletions::default(),
             quarantine: GroupQuarantine::default(),
             membership,

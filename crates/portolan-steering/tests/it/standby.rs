@@ -177,6 +177,30 @@ async fn a_stored_rollout_of_any_age_returns_no_node_to_its_base() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_canaries_of_a_restored_rollout_return_to_its_base_if_the_next_one_fails() {
+    for is_source_late in [false, true] {
+        let directory = tempdir().unwrap();
+        let steering = || in_steps().with_disk(open(directory.path().join("db")));
+        let (replica, mut fleet) = fleet(steering(), 6).await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 2).await;
+        drop(replica);
+
+        let replica = Replica::start(steering());
+        move_to(&replica, &mut fleet);
+        if is_source_late {
+            run(&mut fleet, 1).await;
+        }
+        replica.publish(&model("b"));
+        run(&mut fleet, 2).await;
+        assert_eq!(routes(&fleet), "bbbaaa");
+        replica.publish(&invalid("b"));
+        run_sparing(&mut fleet, 30, "aaa").await;
+        assert_eq!(routes(&fleet), "aaaaaa", "late source: {is_source_late}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_reconnect_before_a_changed_first_model_get_it_in_steps() {
     let directory = tempdir().unwrap();
     let steering = || in_steps().with_disk(open(directory.path().join("db")));

@@ -32,6 +32,8 @@ pub(crate) struct Arrivals {
     needs_rollout: bool,
     /// The untried model whose rollout an arriving node has started.
     for_new_nodes: Option<ConfigId>,
+    /// The target of the rollout that this process has read from its disk.
+    restored_target: Option<ConfigId>,
     /// The configurations that the rollouts have sent.
     targets: BTreeSet<ConfigId>,
     /// The nodes that got them, each with the configuration that it had kept before.
@@ -52,6 +54,13 @@ enum Situation {
 }
 
 impl Arrivals {
+    pub(crate) fn new(state: &GroupState) -> Self {
+        Self {
+            restored_target: state.decisions().rollout().map(|rollout| rollout.to),
+            ..Self::default()
+        }
+    }
+
     /// Reads the new claims of a stream, and returns the configuration that the stream gets.
     pub(crate) fn config_for(&mut self, state: &mut GroupState, id: u64) -> Option<Kept> {
         let served = Kept::Config(state.served()?);
@@ -101,6 +110,12 @@ impl Arrivals {
         plan: &RolloutPlan,
     ) -> Option<ConfigId> {
         let target = rollout.config_of(plan, &stream.node, stream.chosen_in)?;
+        // The canary has got this target before the restart, and it is still untested. If the canary kept it, it would stay there
+        // after the failure of a later rollout.
+        let continues_rollout = target == rollout.to && self.restored_target == Some(target);
+        if continues_rollout && stream.kept == Some(Kept::Config(target)) {
+            stream.kept = None;
+        }
         self.note_reached(&stream.node, stream.kept, target);
         // The target of an overtaken rollout would be a step back for a node that arrived with the model.
         if stream.kept == Some(Kept::Config(rollout.to)) {
