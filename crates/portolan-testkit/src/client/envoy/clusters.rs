@@ -23,6 +23,8 @@ struct Cluster {
     eds_name: Option<Name>,
     endpoints: Option<String>,
     secrets: Vec<Key>,
+    /// How long the first health check takes, if it is slow.
+    first_check: Option<Duration>,
 }
 
 /// A cluster waits for its endpoints, and requests its secrets after them.
@@ -31,12 +33,35 @@ struct Warming {
     cluster: Cluster,
     /// When it began to wait for endpoints, if it does.
     since: Option<Duration>,
+    /// When its first health check ends, once that has started.
+    checked_at: Option<Duration>,
+}
+
+impl Warming {
+    /// Starts a slow first health check, and returns whether it has ended. A cluster without hosts has nothing to check.
+    fn check_health(&mut self, now: Duration) -> bool {
+        let Some(first_check) = self.cluster.first_check else {
+            return true;
+        };
+        let endpoints = Body::of(self.cluster.endpoints.as_deref().unwrap_or_default());
+        if endpoints.value(word::HOST).is_none() {
+            return true;
+        }
+        *self
+            .checked_at
+            .get_or_insert(now.saturating_add(first_check))
+            <= now
+    }
 }
 
 impl Cluster {
     fn new(resource: &Resource) -> Self {
         let body = Body::parse(&resource.body());
+        let seconds = body
+            .value(word::FIRST_CHECK)
+            .and_then(|text| text.parse().ok());
         Self {
+            first_check: seconds.map(Duration::from_secs),
             eds_name: body.value(word::EDS).map(Name::from),
             secrets: Key::all_in(&body),
             body: body.into_text().into(),
@@ -55,7 +80,11 @@ impl Clusters {
         }
         let eds_name = cluster.eds_name.clone();
         let since = eds_name.as_ref().map(|_| now);
-        let warming = Warming { cluster, since };
+        let warming = Warming {
+            cluster,
+            since,
+            checked_at: None,
+        };
         self.warming.insert(name.clone(), warming);
         eds_name
     }
@@ -66,12 +95,15 @@ impl Clusters {
     }
 
     /// Activates clusters that have their endpoints and secrets, or whose fetch timeout has passed.
-    pub(super) fn activate(&mut self, providers: &Providers) {
+    pub(super) fn activate(&mut self, now: Duration, providers: &Providers) {
         let waiting = std::mem::take(&mut self.warming);
-        for (name, warming) in waiting {
-            match warming.since.is_none() && providers.are_settled(&warming.cluster.secrets) {
-                true => drop(self.active.insert(name, warming.cluster)),
-                false => drop(self.warming.insert(name, warming)),
+        for (name, mut warming) in waiting {
+            let has_resources =
+                warming.since.is_none() && providers.are_settled(&warming.cluster.secrets);
+            if has_resources && warming.check_health(now) {
+                self.active.insert(name, warming.cluster);
+            } else {
+                self.warming.insert(name, warming);
             }
         }
     }
@@ -162,6 +194,14 @@ impl Clusters {
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Duration> {
         let waits = self.warming.values().filter_map(|w| w.since);
         waits.map(|since| since + timeout).min()
+    }
+
+    /// When the next of the running first health checks ends.
+    pub(super) fn next_health_check(&self) -> Option<Duration> {
+        self.warming
+            .values()
+            .filter_map(|warming| warming.checked_at)
+            .min()
     }
 
     pub(super) fn is_warming(&self) -> bool {

@@ -274,7 +274,7 @@ impl EnvoyClient {
 
     /// Activates listeners and clusters that need not wait any more, and subscribes to the resources of all of them.
     fn refresh(&mut self, now: Duration) {
-        self.clusters.activate(&self.providers);
+        self.clusters.activate(now, &self.providers);
         let drained = now + self.drain_time;
         self.listeners.activate(drained, &self.providers);
         let used = self.clusters.uses().chain(self.listeners.uses());
@@ -381,8 +381,12 @@ impl Client for EnvoyClient {
         let missed = self.providers.expire(now, self.fetch_timeout);
         self.fetch_timeouts += late + missed;
         self.listeners.expire(now);
+        let is_checked = self
+            .clusters
+            .next_health_check()
+            .is_some_and(|end| end <= now);
         self.refresh(now);
-        if late + missed > 0 {
+        if late + missed > 0 || is_checked {
             self.finish_warming();
         }
         if self.clusters_due.is_some_and(|due| due <= now) {
@@ -399,10 +403,17 @@ impl Client for EnvoyClient {
         let clusters = self.clusters.deadline(self.fetch_timeout);
         let providers = self.providers.deadline(self.fetch_timeout);
         let listeners = self.listeners.deadline();
-        [clusters, providers, listeners, self.clusters_due]
-            .into_iter()
-            .flatten()
-            .min()
+        let health_check = self.clusters.next_health_check();
+        [
+            clusters,
+            health_check,
+            providers,
+            listeners,
+            self.clusters_due,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 
