@@ -17,6 +17,7 @@ use proptest::sample::select;
 use super::catalog::{ALIASES, Catalog, NAMES};
 use super::plane::{Plane, resolution};
 use super::subscriber::{Kind, Subscriber};
+use crate::record::{self, Behaviour};
 use crate::seeded;
 
 const CLIENTS: [Kind; 4] = [Kind::Delta, Kind::Delta, Kind::Claiming, Kind::Sotw];
@@ -233,4 +234,21 @@ fn a_resource_that_lost_its_alias_is_removed_while_another_client_waits_for_its_
     ] {
         world.apply(action);
     }
+}
+
+#[test]
+fn the_record_of_lookups_is_unchanged() {
+    let histories = prop::collection::vec(action(), 0..100);
+    record::compare("lookups", 100, &histories, |actions| {
+        let mut world = World::new();
+        for action in actions {
+            world.apply(*action);
+        }
+        world.rest();
+        let mut conversation = String::new();
+        for (number, client) in world.clients.iter().enumerate() {
+            conversation += &format!("== client {number}\n{}", client.pair.transcript());
+        }
+        Behaviour::without_probes(conversation)
+    });
 }

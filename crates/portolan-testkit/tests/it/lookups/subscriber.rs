@@ -22,7 +22,7 @@ pub(super) enum Kind {
 
 pub(super) struct Subscriber {
     kind: Kind,
-    pair: Pair<PlainClient>,
+    pub(super) pair: Pair<PlainClient>,
     names: BTreeSet<&'static str>,
     /// The resources that the client has only by an alias of an earlier stream. The server cannot know that alias, and may not
     /// report that it has left the resource.

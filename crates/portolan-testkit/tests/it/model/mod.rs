@@ -23,6 +23,7 @@ use proptest::test_runner::TestRunner;
 
 use self::ops::{Op, op};
 use self::world::{Shape, World};
+use crate::record::{self, Behaviour};
 
 /// Few names, so that each of them is in many events.
 const FEW: usize = 5;
@@ -31,16 +32,22 @@ const FEW: usize = 5;
 /// from sets.
 const MANY: usize = 150;
 
-fn run(shape: Shape, ops: &[Op]) -> Result<(), TestCaseError> {
+fn run(shape: Shape, ops: &[Op]) -> Result<World, TestCaseError> {
     let mut world = World::new(shape);
     let mut outcome = ops.iter().try_for_each(|op| world.apply(op));
     if outcome.is_ok() {
         outcome = world.finish();
     }
-    outcome.map_err(|why| TestCaseError::fail(format!("{why}\n{shape:?}\n{}", world.transcript())))
+    outcome
+        .map_err(|why| TestCaseError::fail(format!("{why}\n{shape:?}\n{}", world.transcript())))?;
+    Ok(world)
 }
 
-fn check(variant: Variant, size: usize, cases: u32, steps: usize) {
+fn histories(
+    variant: Variant,
+    size: usize,
+    steps: usize,
+) -> impl Strategy<Value = (Shape, Vec<Op>)> {
     let shape = (
         any::<bool>(),
         any::<bool>(),
@@ -55,11 +62,16 @@ fn check(variant: Variant, size: usize, cases: u32, steps: usize) {
         max_unacked,
         split,
     });
+    (shape, vec(op(size), 1..steps))
+}
+
+fn check(variant: Variant, size: usize, cases: u32, steps: usize) {
     let taken = AtomicUsize::new(0);
     let mut runner = TestRunner::new(crate::seeded::config(cases));
-    let outcome = runner.run(&(shape, vec(op(size), 1..steps)), |(shape, ops)| {
+    let outcome = runner.run(&histories(variant, size, steps), |(shape, ops)| {
         taken.fetch_add(ops.len(), Ordering::Relaxed);
-        run(shape, &ops)
+        run(shape, &ops)?;
+        Ok(())
     });
     println!("{} steps", taken.into_inner());
     if let Err(failure) = outcome {
@@ -85,4 +97,18 @@ fn a_sotw_client_gets_its_subscribed_resources_of_large_sets() {
 #[test]
 fn a_delta_client_gets_its_subscribed_resources_of_large_sets() {
     check(Variant::Delta, MANY, 16, 30);
+}
+
+#[test]
+fn the_record_of_subscriptions_is_unchanged() {
+    let all = prop_oneof![
+        30 => histories(Variant::Sotw, FEW, 60),
+        30 => histories(Variant::Delta, FEW, 60),
+        1 => histories(Variant::Sotw, MANY, 30),
+        1 => histories(Variant::Delta, MANY, 30),
+    ];
+    record::compare("subscriptions", 160, &all, |(shape, ops)| {
+        let world = run(*shape, ops).unwrap_or_else(|failure| panic!("{failure}"));
+        Behaviour::without_probes(world.transcript())
+    });
 }

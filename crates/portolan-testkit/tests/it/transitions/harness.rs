@@ -20,6 +20,12 @@ pub(crate) fn times() -> SafeTimes {
     SafeTimes::default().with_drain_time(DRAIN)
 }
 
+/// The values of the words `key=value` in the body of a fixture.
+pub(crate) fn values<'a>(body: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
+    let pairs = body.split(' ').filter_map(|word| word.split_once('='));
+    pairs.filter_map(move |(found, value)| (found == key).then_some(value))
+}
+
 /// Streams with safe transitions.
 pub(crate) fn setup() -> Setup {
     let config = Setup::default_config().with_transitions(Transitions::Safe(times()));

@@ -8,7 +8,7 @@ mod discovered;
 mod empty_clusters;
 mod events;
 mod grpc_model;
-mod harness;
+pub(crate) mod harness;
 mod hidden_nacks;
 mod idle_clusters;
 mod judge;

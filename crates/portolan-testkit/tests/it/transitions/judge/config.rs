@@ -6,7 +6,7 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
 };
 
-use super::probe::{Bodies, NO_ROUTE, PATHS, PORTS};
+use super::probe::{Bodies, CATCH_ALL, NO_ROUTE, PATHS, PORTS};
 
 pub(super) const LISTENERS: usize = 3;
 /// The route configurations that any listener on ADS can use.
@@ -30,6 +30,16 @@ pub(super) enum Quality {
     Empty,
     /// A delta Envoy requests it when it has a route to it. In other histories, it is an ordinary static cluster.
     OnDemand,
+}
+
+/// The active health checks of a cluster with EDS. The server knows that such a cluster is active only from its ACK.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Health {
+    Unchecked,
+    /// The first check ends at once.
+    Fast,
+    /// The first check takes 4 s, which is longer than the short wait.
+    Slow,
 }
 
 /// A cluster that an edit refers to.
@@ -61,6 +71,10 @@ pub(super) enum Edit {
     Details(usize, usize),
     /// The route of a path gets another match for the same requests.
     Rematch(usize, usize),
+    /// The route of the first path also takes the requests of a path without a route. Only for the edits before Envoy starts.
+    CatchAll,
+    /// The clusters that later edits create have these health checks.
+    HealthChecks(Health),
     /// A route configuration gets another name.
     Rename(usize),
     /// A path of a route configuration leads to the internal listener.
@@ -111,6 +125,7 @@ struct Cluster {
     is_empty: bool,
     is_draining: bool,
     is_on_demand: bool,
+    health: Health,
 }
 
 #[derive(Clone, Debug)]
@@ -133,6 +148,9 @@ pub(super) struct Config {
     removed_routes: BTreeSet<(usize, usize)>,
     detailed_routes: BTreeSet<(usize, usize)>,
     rematched_routes: BTreeSet<(usize, usize)>,
+    has_catch_all: bool,
+    /// The health checks of new clusters.
+    health: Health,
     /// How often each route configuration was renamed.
     renames: [usize; OWN + 1],
     /// Whether Envoy can request clusters by name.
@@ -156,6 +174,8 @@ impl Config {
             removed_routes: BTreeSet::new(),
             detailed_routes: BTreeSet::new(),
             rematched_routes: BTreeSet::new(),
+            has_catch_all: false,
+            health: Health::Unchecked,
             renames: [0; OWN + 1],
             has_on_demand: false,
             inner_filter: None,
@@ -187,6 +207,7 @@ impl Config {
             is_empty: quality == Quality::Empty,
             is_draining: false,
             is_on_demand: quality == Quality::OnDemand && self.has_on_demand,
+            health: self.health,
         });
         self.clusters.len() - 1
     }
@@ -237,6 +258,8 @@ impl Config {
             Edit::RemoveRoute(at, path) => drop(self.removed_routes.insert((at, path))),
             Edit::Details(at, path) => toggle(&mut self.detailed_routes, (at, path)),
             Edit::Rematch(at, path) => toggle(&mut self.rematched_routes, (at, path)),
+            Edit::CatchAll => self.has_catch_all = true,
+            Edit::HealthChecks(health) => self.health = health,
             Edit::Rename(at) => self.renames[at] += 1,
             Edit::Hop(at, path) => self.routes[at][path] = Some(HOP),
             Edit::InnerFilter(to) => self.inner_filter = to.map(|to| self.pick(to)),
@@ -348,6 +371,9 @@ impl Config {
                 words.push(format!(" rematched={path}"));
             }
         }
+        if self.has_catch_all {
+            words.push(format!(" {CATCH_ALL}"));
+        }
         words.concat()
     }
 
@@ -388,7 +414,11 @@ impl Config {
             if !cluster.is_late {
                 all.put(ENDPOINT, &name, body);
             }
-            body = format!("eds={name}");
+            body = match cluster.health {
+                Health::Unchecked => format!("eds={name}"),
+                Health::Fast => format!("eds={name} health-check"),
+                Health::Slow => format!("eds={name} health-check first-check=4"),
+            };
         } else if cluster.is_on_demand {
             body = format!("demand {body}");
         }

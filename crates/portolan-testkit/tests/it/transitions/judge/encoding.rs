@@ -7,19 +7,8 @@ use portolan_core::{Facts, Reference, References, Strength, TypeUrl};
 use portolan_engine::SessionConfig;
 use portolan_testkit::fixture::FixtureReferences;
 
-use super::probe::{Key, PATHS, Route, is_bad, shares, split, values};
-
-/// A field with a string or message of less than 16 KiB.
-pub(super) fn field(number: u8, value: impl AsRef<[u8]>) -> Vec<u8> {
-    let value = value.as_ref();
-    let [low, high] = [value.len() & 127, value.len() >> 7].map(|part| part as u8);
-    let len = if high == 0 {
-        vec![low]
-    } else {
-        vec![low | 128, high]
-    };
-    [&[number << 3 | 2], &len[..], value].concat()
-}
+use super::probe::{CATCH_ALL, Key, PATHS, Route, is_bad, shares, split, values};
+use crate::protobuf::field;
 
 /// An entry of `weighted_clusters`.
 fn weighted(cluster: &str, weight: u8) -> Vec<u8> {
@@ -36,11 +25,17 @@ pub(super) fn encode((url, name): &Key, words: &str) -> Bytes {
     let mut body = field(1, name.as_str());
     for (at, routes) in routes.chunks(routes_per_host).enumerate() {
         let host = format!("h{at}");
+        let mut domain = host.as_str();
+        let mut routes = routes.to_vec();
+        if at == 0 && words.contains(CATCH_ALL) {
+            domain = "*";
+            routes.rotate_left(1);
+        }
         let routes = routes.concat();
         if !routes.is_empty() {
             body.extend(field(
                 2,
-                [field(1, &host), field(2, &host), routes].concat(),
+                [field(1, &host), field(2, domain), routes].concat(),
             ));
         }
     }
@@ -57,7 +52,13 @@ fn encode_route(words: &str, path: usize) -> Vec<u8> {
     };
     // path_separated_prefix, or prefix
     let specifier = if route.is_rematched { 14 } else { 1 };
-    let matcher = field(1, field(specifier, format!("/{path}")));
+    let is_catch_all = path == 0 && words.contains(CATCH_ALL);
+    let prefix = if is_catch_all {
+        "/".to_owned()
+    } else {
+        format!("/{path}")
+    };
+    let matcher = field(1, field(specifier, prefix));
     let mut action = if let Some(cluster) = route.action.strip_prefix("to=") {
         field(1, cluster)
     } else if let Some((stable, canary, percent)) = split(route.action) {

@@ -52,7 +52,7 @@ fn releases(at: usize) -> impl Strategy<Value = [Step; 2]> {
     })
 }
 
-fn weeks() -> impl Strategy<Value = History> {
+pub(super) fn weeks() -> impl Strategy<Value = History> {
     (0..2usize).prop_flat_map(|at| {
         let link = (select(EnvoyMux::ALL.to_vec()), select(vec![0, 10]));
         let neighbour = select(vec![RemoveRoute(at, 1), Route(at, 1, Some(New(Eds)))]);

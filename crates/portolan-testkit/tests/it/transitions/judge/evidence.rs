@@ -1,6 +1,6 @@
 //! A unit that waits longer than the short wait has one of the two kinds of evidence, or a NACK.
 //!
-//! The check reads only the publications and the [messages](super::wire). A resource *waits* if Envoy subscribes to it and lacks its
+//! The check reads only the publications, the [messages](super::wire) and the ends of health checks. A resource *waits* if Envoy subscribes to it and lacks its
 //! published version, which it has received under ordered transitions.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,8 @@ pub(super) struct Scene<'a> {
     pub(super) published: &'a Published,
     pub(super) safe: &'a Observed,
     pub(super) ordered: &'a Observed,
+    /// Envoy's active resources under safe transitions. No message shows when a health check ends.
+    pub(super) active: &'a Bodies,
 }
 
 /// Follows the waits of one history.
@@ -112,7 +114,8 @@ impl Waits {
             return true;
         }
         if observed.clusters_with_assignment.contains(name) {
-            return false;
+            let has_slow_check = values(published, "first-check").next().is_some();
+            return has_slow_check && scene.active.0.get(key) != Some(published);
         }
         let needed_since = self.needed_since[name];
         if observed.has_unknown_past && needed_since <= observed.stream_start + RECONNECT {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
-use portolan_core::{Resource, Snapshot};
+use portolan_core::{Node, Resource, Snapshot};
 use portolan_engine::{
     Event, SessionConfig, StepAsideReason, Transitions, UnackedResources, Variant,
 };
@@ -125,7 +125,8 @@ impl Run {
     pub(super) fn play(history: &History, transitions: Transitions) -> Self {
         let config = SessionConfig::default().with_references(Arc::new(JudgeReferences::default()));
         let setup = Setup::default().with_config(config.with_transitions(transitions));
-        let setup = setup.with_latency(history.latency);
+        let node = Node::new("testkit").with_user_agent("envoy", "1.40.0");
+        let setup = setup.with_latency(history.latency).with_node(node);
         let replicas: [Replica; 2] = Default::default();
         let envoy = ProbedEnvoy::new(new_envoy(history.kind), history.clusters);
         let mut run = Self {

@@ -10,6 +10,7 @@ use portolan_testkit::EnvoyMux;
 
 use super::config::Edit::{self, *};
 use super::config::Front::{self, Routes, Tcp};
+use super::config::Health;
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late};
 use super::history::How::{self, Connected, Reconnect, Restart, Urgent};
@@ -100,4 +101,28 @@ fn an_unknown_version_gives_an_unrelated_change_a_long_wait() {
             (Restart, &[Listener(2, Front::Chain, true), Drop(2)], 10_000),
         ],
     );
+}
+
+/// The added route counts as a new service, which holds a move only for the short wait. But its requests had a backend before.
+#[test]
+fn a_slow_new_path_under_a_catch_all_fails_beside_a_move() {
+    let first = [CatchAll, Listener(0, Routes(1), false), RemoveRoute(1, 1)];
+    for shift in [Route(1, 0, Some(New(Eds))), Canary(1, 0, New(Eds), 5)] {
+        for kind in EnvoyMux::ALL {
+            let edits = [shift, Route(1, 1, Some(New(Late)))];
+            expect("lost", kind, &first, &[(Connected, &edits, 6_000)]);
+        }
+    }
+}
+
+/// Only the ACK of clusters shows that the health check has ended, and Envoy withholds that ACK while the other cluster warms.
+#[test]
+fn a_move_to_a_cluster_with_health_checks_waits_for_an_unneeded_cluster_without_an_assignment() {
+    let first = [HealthChecks(Health::Fast), RemoveRoute(0, 1)];
+    for unneeded in [Canary(0, 0, New(Late), 0), Route(0, 1, Some(New(Late)))] {
+        for kind in EnvoyMux::ALL {
+            let edits = [Route(0, 0, Some(New(Eds))), unneeded];
+            expect("unproven", kind, &first, &[(Connected, &edits, 30_000)]);
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each history runs with both. The simulated Envoy answers probe requests with a backend and the filters that they passed.
 //! The configurations have several owners on a listener, canaries, empty and draining backends, clusters on demand, an internal listener,
-//! and routes on a stream of their own.
+//! routes on a stream of their own, health checks and catch-all routes.
 //! These are findings:
 //!
 //! | finding | meaning |
@@ -23,12 +23,14 @@ mod config;
 mod encoding;
 mod everyday;
 mod evidence;
+mod health_and_catch_all;
 mod history;
 mod known;
 mod limits;
 mod probe;
 mod protection;
 mod reconnects;
+mod record;
 mod restarts;
 mod sockets;
 mod verdict;

@@ -13,6 +13,7 @@ use portolan_testkit::{Client, EnvoyClient};
 
 use super::history::Clusters;
 use super::wire::{Observed, Wire};
+pub(super) use crate::transitions::harness::values;
 
 pub(super) const PORTS: usize = 4;
 pub(super) const PATHS: usize = 2;
@@ -21,6 +22,9 @@ pub(super) const PROBES: usize = PORTS * PATHS;
 
 /// The word for a path without a route.
 pub(super) const NO_ROUTE: &str = "none=1";
+
+/// The word of a route configuration in which the route of the first path matches all requests, and comes last.
+pub(super) const CATCH_ALL: &str = "catch-all";
 
 pub(super) type Key = (TypeUrl, Name);
 
@@ -43,11 +47,16 @@ impl Outcome {
     pub(super) fn is_failure(&self) -> bool {
         ["refused", "unavailable"].contains(&self.end.as_str())
     }
-}
 
-pub(super) fn values<'a>(body: &'a str, key: &'a str) -> impl Iterator<Item = &'a str> {
-    let pairs = body.split(' ').filter_map(|word| word.split_once('='));
-    pairs.filter_map(move |(of, value)| (of == key).then_some(value))
+    /// Whether no listener has the port of the request.
+    pub(super) fn is_refused(&self) -> bool {
+        self.end == "refused"
+    }
+
+    /// Whether the request reaches a backend.
+    pub(super) fn is_served(&self) -> bool {
+        self.end.starts_with("backend")
+    }
 }
 
 pub(super) fn is_bad(body: &str) -> bool {
@@ -209,7 +218,11 @@ impl<'a> Walk<'a> {
             "fcds" => self.front(FILTER_CHAIN, next, path),
             "scopes" => self.front(SCOPED_ROUTE, "s", path),
             _ => {
-                let route = Route::of(self.get(ROUTE, next)?, path);
+                let routes = self.get(ROUTE, next)?;
+                let mut route = Route::of(routes, path);
+                if route.is_none() && routes.contains(CATCH_ALL) {
+                    route = Route::of(routes, 0);
+                }
                 let action = route.ok_or("not found")?.action;
                 let cluster = match split(action) {
                     // The probe belongs to the share of the canary, if that has one.

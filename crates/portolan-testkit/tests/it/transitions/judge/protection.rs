@@ -173,9 +173,11 @@ impl Request<'_> {
         }
         // A cluster that is not published, or is static and empty, will never work.
         let can_start = url == ENDPOINT || words.is_some_and(is_bad);
+        // The requests of an added route can have had a backend under a catch-all route.
+        let was_served = self.old.probe(self.probe).0.is_served();
         if !can_start || self.envoy.0.contains_key(&(CLUSTER, name.clone())) {
             Duration::ZERO
-        } else if unit.is_new_service_beside_move(&name) {
+        } else if !was_served && unit.is_new_service_beside_move(&name) {
             SHORT_WAIT
         } else {
             long_wait

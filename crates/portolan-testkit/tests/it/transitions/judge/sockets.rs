@@ -10,7 +10,8 @@ use portolan_engine::StepAsideReason::{self, ClusterReplaced};
 use portolan_engine::{Request, Response, Variant};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, Setup, TestSource, fixture};
 
-use super::encoding::{JudgeReferences, encode, field};
+use super::encoding::{JudgeReferences, encode};
+use crate::protobuf::field;
 use crate::transitions::harness::{secs, steps_aside};
 
 const MOMENT: Duration = Duration::from_millis(200);

@@ -143,6 +143,8 @@ impl<'a> Court<'a> {
         let mut changes = BTreeSet::from([self.safe.pair.now()]);
         changes.extend(runs.into_iter().flatten().map(|(since, _)| *since));
         changes.extend(published.iter().map(|publication| publication.at));
+        let moments = &self.safe.pair.client.moments;
+        changes.extend(moments.iter().map(|moment| moment.since));
         let changes = Vec::from_iter(changes);
 
         let mut waits = Waits::new(self.round_trips);
@@ -152,12 +154,14 @@ impl<'a> Court<'a> {
                 &observations[count - 1].1
             });
             let count = published.partition_point(|publication| publication.at <= from);
+            let past_moments = moments.partition_point(|moment| moment.since <= from);
             waits.check(&Scene {
                 from,
                 to,
                 published: &published[count - 1],
                 safe,
                 ordered,
+                active: &moments[past_moments - 1].bodies,
             })?;
         }
         Ok(())

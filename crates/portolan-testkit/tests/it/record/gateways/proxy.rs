@@ -1,0 +1,131 @@
+//! The simulated Envoy of a gateway.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use portolan_core::well_known::{ENDPOINT, EXTENSION_CONFIG};
+use portolan_core::{Name, Resource, Selection};
+use portolan_engine::{DeltaRequest, Request, Response, Variant};
+use portolan_testkit::{Client, EnvoyClient, EnvoyMux};
+
+use super::encoding::Message;
+use crate::record::digest;
+use crate::transitions::harness::{DRAIN, values};
+
+/// An Envoy that takes encoded messages, and counts for how long its references lead to nothing that works.
+#[derive(Debug)]
+pub(super) struct Proxy {
+    envoy: EnvoyClient,
+    /// The words of each published body.
+    words: BTreeMap<Vec<u8>, String>,
+    /// The rest of a request that is sent name by name.
+    unsubscribing: VecDeque<DeltaRequest>,
+    /// A sum over all references, until `counted_until`. Envoy has not changed since that time.
+    pub(super) failed: Duration,
+    counted_until: Duration,
+}
+
+impl Proxy {
+    pub(super) fn new(mux: EnvoyMux) -> Self {
+        Self {
+            envoy: EnvoyClient::new(mux)
+                .with_drain_time(DRAIN)
+                .with_named_errors(true),
+            words: BTreeMap::new(),
+            unsubscribing: VecDeque::new(),
+            failed: Duration::ZERO,
+            counted_until: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn learn(&mut self, message: &Message) {
+        // With the digest, Envoy also notices a change that the words do not describe.
+        let words = || format!("{:x}{}", digest(&message.bytes), message.words);
+        self.words
+            .entry(message.bytes.clone())
+            .or_insert_with(words);
+    }
+
+    pub(super) fn count_failures(&mut self, now: Duration) {
+        let time = now - std::mem::replace(&mut self.counted_until, now);
+        if time.is_zero() {
+            return;
+        }
+        let clusters = self.envoy.clusters();
+        // The routes and filters include those of draining connections.
+        let mut referrers = self.envoy.discovered(&EXTENSION_CONFIG);
+        referrers.extend(self.envoy.listeners());
+        referrers.extend(self.envoy.routes());
+        let needed = referrers.iter().flat_map(|(_, words)| values(words, "to"));
+        let failing = needed.filter(|name| !self.works(&clusters, name)).count();
+        self.failed += time * (failing + self.envoy.missing().len()) as u32;
+    }
+
+    fn works(&self, clusters: &BTreeMap<Name, String>, name: &str) -> bool {
+        let Some(words) = clusters.get(name) else {
+            return false;
+        };
+        let has_hosts = self
+            .envoy
+            .endpoints(name)
+            .is_some_and(|endpoints| endpoints.contains("host="));
+        has_hosts || values(words, "to").any(|member| self.works(clusters, member))
+    }
+}
+
+impl Client for Proxy {
+    fn variant(&self) -> Variant {
+        self.envoy.variant()
+    }
+
+    fn handle_connected(&mut self, now: Duration) {
+        self.unsubscribing.clear();
+        self.envoy.handle_connected(now);
+    }
+
+    fn handle_response(&mut self, now: Duration, response: &Response) {
+        self.count_failures(now);
+        let in_words = |resource: &Resource| {
+            let words = self.words[&resource.body()[..]].clone();
+            let builder = Resource::builder(resource.type_url(), resource.name().clone(), words);
+            builder
+                .version(resource.version().clone())
+                .build()
+                .expect("a name")
+        };
+        let mut response = response.clone();
+        response.resources = Selection::of(response.resources.iter().map(in_words));
+        self.envoy.handle_response(now, &response);
+    }
+
+    fn handle_timeout(&mut self, now: Duration) {
+        if self.envoy.poll_timeout().is_some_and(|due| due <= now) {
+            self.count_failures(now);
+            self.envoy.handle_timeout(now);
+        }
+    }
+
+    /// After a drain, Envoy sends one request for each route configuration, secret or filter that it drops.
+    fn poll_request(&mut self) -> Option<Request> {
+        if let Some(request) = self.unsubscribing.pop_front() {
+            return Some(request.into());
+        }
+        let mut request = self.envoy.poll_request()?;
+        if let Request::Delta(first) = &mut request
+            && first.type_url != ENDPOINT.as_str()
+            && first.unsubscribe.len() > 1
+        {
+            for name in first.unsubscribe.split_off(1) {
+                let mut next = DeltaRequest::default();
+                next.type_url.clone_from(&first.type_url);
+                next.unsubscribe.push(name);
+                self.unsubscribing.push_back(next);
+            }
+        }
+        Some(request)
+    }
+
+    fn poll_timeout(&self) -> Option<Duration> {
+        self.envoy.poll_timeout()
+    }
+}

@@ -1,0 +1,123 @@
+//! The judge's part of the [record](crate::record): the messages of a history, and for how long its probes fail or are outdated.
+//!
+//! Here a pod can end soon after it has left the publications. The judge's verdict ignores that, because each wait would then be
+//! worse than none. The record only compares two versions of the server, so it can count both sides of that trade.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use portolan_engine::Transitions;
+use portolan_testkit::EnvoyMux;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::config::Pick::New;
+use super::config::{Edit, Quality};
+use super::history::{Clusters, History, How, Published, Run, Step};
+use super::probe::{Bodies, PROBES, values};
+use super::{health_and_catch_all, histories_with_restarts};
+use crate::record::{self, Behaviour};
+use crate::transitions::harness::{secs, times};
+
+/// Longer than any history.
+const FOREVER: Duration = secs(86_400);
+
+#[test]
+fn the_record_of_moves_is_unchanged() {
+    compare("moves", 400, health_and_catch_all::histories());
+}
+
+#[test]
+fn the_record_of_restarts_is_unchanged() {
+    compare("restarts", 200, histories_with_restarts());
+}
+
+fn compare(name: &str, seeds: u32, histories: impl Strategy<Value = History>) {
+    let inputs = (histories, select(vec![secs(3), FOREVER]));
+    record::compare(name, seeds, &inputs, |(history, pod_grace)| {
+        measure(&Run::play(history, Transitions::Safe(times())), *pod_grace)
+    });
+}
+
+/// A pod serves for `pod_grace` after the publication that removed it.
+fn measure(run: &Run, pod_grace: Duration) -> Behaviour {
+    let moments = &run.pair.client.moments;
+    let published = &run.published;
+    let mut changes = BTreeSet::from([run.pair.now()]);
+    changes.extend(moments.iter().map(|moment| moment.since));
+    for publication in published {
+        changes.extend([publication.at, publication.at + pod_grace]);
+    }
+    // Envoy has started with the second publication.
+    let changes = Vec::from_iter(changes.range(published[1].at..=run.pair.now()).copied());
+    let expected = Vec::from_iter(
+        published
+            .iter()
+            .map(|publication| publication.bodies.outcomes()),
+    );
+    let newest_at = |time| published.partition_point(|publication| publication.at <= time) - 1;
+
+    let mut failed = Duration::ZERO;
+    let mut outdated = Duration::ZERO;
+    for (&from, &to) in changes.iter().zip(&changes[1..]) {
+        let envoy = &moments[moments.partition_point(|moment| moment.since <= from) - 1];
+        let newest = newest_at(from);
+        let running = pods_of(&published[newest_at(from.saturating_sub(pod_grace))..=newest]);
+        for (probe, wanted) in (0..PROBES).zip(&expected[newest]) {
+            let outcome = &envoy.outcomes[probe];
+            let is_lost = outcome.is_failure()
+                || (outcome != wanted && needs_ended_pod(&envoy.bodies, probe, &running));
+            // A port that the publication closes is meant to fail.
+            if is_lost && !wanted.is_refused() {
+                failed += to - from;
+            }
+            if outcome != wanted && !wanted.is_failure() {
+                outdated += to - from;
+            }
+        }
+    }
+    Behaviour {
+        conversation: format!(
+            "{}steps aside: {:?}\n",
+            run.pair.transcript(),
+            run.steps_aside
+        ),
+        failed,
+        outdated,
+    }
+}
+
+fn pods_of(publications: &[Published]) -> BTreeSet<&str> {
+    let bodies = publications
+        .iter()
+        .flat_map(|publication| publication.bodies.0.values());
+    bodies
+        .filter_map(|body| values(body, "host").next())
+        .collect()
+}
+
+/// Whether the backend of a probe has ended, or that of one of its filters.
+fn needs_ended_pod(envoy: &Bodies, probe: usize, running: &BTreeSet<&str>) -> bool {
+    let (_, visited) = envoy.probe(probe);
+    let mut pods = visited
+        .iter()
+        .filter_map(|key| values(envoy.0.get(key)?, "host").next());
+    pods.any(|pod| !running.contains(pod))
+}
+
+#[test]
+fn a_probe_fails_from_the_end_of_its_old_pod_until_the_move() {
+    let moved = Edit::Route(0, 0, Some(New(Quality::Late)));
+    let history = History {
+        kind: EnvoyMux::Delta,
+        latency: Duration::ZERO,
+        clusters: Clusters::OnAds,
+        first: Vec::new(),
+        steps: vec![Step(How::Connected, vec![moved], 8_000)],
+    };
+    let safe = Run::play(&history, Transitions::Safe(times()));
+    assert_eq!(measure(&safe, FOREVER).failed, Duration::ZERO);
+    assert_eq!(measure(&safe, secs(3)).failed, secs(5));
+    let ordered = Run::play(&history, Transitions::Ordered);
+    assert_eq!(measure(&ordered, FOREVER).failed, secs(8));
+}
