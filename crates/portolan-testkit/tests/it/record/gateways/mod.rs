@@ -229,6 +229,26 @@ fn the_record_of_gateways_is_unchanged() {
     super::compare("gateways", 200, &histories(), play);
 }
 
+/// The first tenant leaves an aggregate cluster for a slow one, and its listener takes another address. Both are rare in `histories`.
+#[test]
+fn the_record_of_aggregates_and_addresses_is_unchanged() {
+    let parts = (histories(), 0..4_usize);
+    let inputs = parts.prop_map(|(mut history, address)| {
+        history.layout = Layout::Listeners;
+        history.tenants = 3;
+        history
+            .first
+            .push(Edit::One(0, TenantEdit::Move(Backend::Aggregate)));
+        history.steps.truncate(2);
+        history.steps[0].edits.extend([
+            Edit::One(0, TenantEdit::Move(Backend::Late)),
+            Edit::One(0, TenantEdit::Address(address)),
+        ]);
+        history
+    });
+    super::compare("aggregates_and_addresses", 32, &inputs, play);
+}
+
 /// A wrong field number would hide a reference from the server, and the record would keep that mistake.
 #[test]
 fn the_server_and_the_simulated_envoy_read_the_same_references_of_a_gateway() {

@@ -48,9 +48,9 @@ impl Outcome {
         ["refused", "unavailable"].contains(&self.end.as_str())
     }
 
-    /// Whether no listener has the port of the request.
-    pub(super) fn is_refused(&self) -> bool {
-        self.end == "refused"
+    /// Whether the request reaches a backend, or would if no resource on the way were missing.
+    pub(super) fn is_meant_for_backend(&self) -> bool {
+        self.is_served() || self.end == "unavailable"
     }
 
     /// Whether the request reaches a backend.

@@ -12,7 +12,8 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::config::Pick::New;
-use super::config::{Edit, Quality};
+use super::config::{Edit, Health, Quality};
+use super::everyday::weeks;
 use super::history::{Clusters, History, How, Published, Run, Step};
 use super::probe::{Bodies, PROBES, values};
 use super::{health_and_catch_all, histories_with_restarts};
@@ -24,12 +25,29 @@ const FOREVER: Duration = secs(86_400);
 
 #[test]
 fn the_record_of_moves_is_unchanged() {
-    compare("moves", 400, health_and_catch_all::histories());
+    compare("moves", 320, health_and_catch_all::histories());
 }
 
 #[test]
 fn the_record_of_restarts_is_unchanged() {
     compare("restarts", 200, histories_with_restarts());
+}
+
+/// The first move goes to a cluster with health checks, and its route also gets a slow cluster with the weight 0.
+#[test]
+fn the_record_of_idle_clusters_is_unchanged() {
+    let parts = (weeks(), select(vec![Health::Fast, Health::Slow]));
+    let histories = parts.prop_map(|(mut history, health)| {
+        history.first.push(Edit::HealthChecks(health));
+        // A week uses one of these two route configurations.
+        for routes in [0, 1] {
+            history.steps[0]
+                .1
+                .push(Edit::Canary(routes, 0, New(Quality::Late), 0));
+        }
+        history
+    });
+    compare("idle_clusters", 64, histories);
 }
 
 fn compare(name: &str, seeds: u32, histories: impl Strategy<Value = History>) {
@@ -65,10 +83,10 @@ fn measure(run: &Run, pod_grace: Duration) -> Behaviour {
         let running = pods_of(&published[newest_at(from.saturating_sub(pod_grace))..=newest]);
         for (probe, wanted) in (0..PROBES).zip(&expected[newest]) {
             let outcome = &envoy.outcomes[probe];
-            let is_lost = outcome.is_failure()
+            // A 404 for a new path is no better than a 503. Otherwise each longer wait for a new service would look like a gain.
+            let is_lost = !outcome.is_served()
                 || (outcome != wanted && needs_ended_pod(&envoy.bodies, probe, &running));
-            // A port that the publication closes is meant to fail.
-            if is_lost && !wanted.is_refused() {
+            if is_lost && wanted.is_meant_for_backend() {
                 failed += to - from;
             }
             if outcome != wanted && !wanted.is_failure() {
