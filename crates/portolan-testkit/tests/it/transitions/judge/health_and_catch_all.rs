@@ -51,7 +51,7 @@ pub(super) fn histories() -> impl Strategy<Value = History> {
 }
 
 /// The first publication also adds a route, whose cluster starts late.
-fn weeks_with_a_new_path() -> impl Strategy<Value = History> {
+pub(super) fn weeks_with_a_new_path() -> impl Strategy<Value = History> {
     weeks().prop_map(|mut history| {
         // A week uses one of these two route configurations.
         for routes in [0, 1] {

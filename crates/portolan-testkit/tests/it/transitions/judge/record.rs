@@ -14,6 +14,7 @@ use proptest::sample::select;
 use super::config::Pick::New;
 use super::config::{Edit, Health, Quality};
 use super::everyday::weeks;
+use super::health_and_catch_all::weeks_with_a_new_path;
 use super::history::{Clusters, History, How, Published, Run, Step};
 use super::probe::{Bodies, PROBES, values};
 use super::{health_and_catch_all, histories_with_restarts};
@@ -48,6 +49,19 @@ fn the_record_of_idle_clusters_is_unchanged() {
         history
     });
     compare("idle_clusters", 64, histories);
+}
+
+/// The first move goes to a ready cluster, beside a new service that starts late. A longer wait outlasts the old pod.
+#[test]
+fn the_record_of_new_services_is_unchanged() {
+    let histories = weeks_with_a_new_path().prop_map(|mut history| {
+        for routes in [0, 1] {
+            let moved = Edit::Route(routes, 0, Some(New(Quality::Eds)));
+            history.steps[0].1.push(moved);
+        }
+        history
+    });
+    compare("new_services", 32, histories);
 }
 
 fn compare(name: &str, seeds: u32, histories: impl Strategy<Value = History>) {
