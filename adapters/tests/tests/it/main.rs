@@ -9,6 +9,7 @@ mod failover;
 mod gateway;
 mod kubernetes;
 mod manifests;
+mod max_lag;
 mod replicas;
 
 use std::time::{Duration, Instant};

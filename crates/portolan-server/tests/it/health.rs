@@ -1,8 +1,11 @@
 //! The gRPC health service.
 
+use std::future::pending;
 use std::sync::Arc;
 
+use portolan_harness::{Delta, connect};
 use portolan_server::service::{Ads, ServiceKind};
+use portolan_server::transport::Incoming;
 use portolan_server::{ServerHealth, XdsServer};
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
@@ -96,4 +99,24 @@ async fn a_watch_reports_each_change_and_ends_at_shutdown() {
     assert_eq!(ads.next().await, Some(ServingStatus::NotServing));
     assert_eq!(ads.next().await, None);
     assert_eq!(unknown.next().await, None);
+}
+
+#[tokio::test]
+async fn an_added_service_shares_the_port_of_the_discovery_services() {
+    for (is_added, error) in [(false, Some(Code::Unimplemented)), (true, None)] {
+        let xds = server();
+        xds.set_ready(true);
+        let incoming = Incoming::bind("127.0.0.1:0").unwrap();
+        let address = incoming.local_addr().unwrap();
+        let mut serve = xds.serve(incoming);
+        if is_added {
+            serve = serve.with_service(xds.health());
+        }
+        tokio::spawn(serve.until(pending::<()>()));
+
+        let channel = connect(address).await.unwrap();
+        let checked = HealthClient::new(channel.clone()).check(of("")).await;
+        assert_eq!(checked.err().map(|status| status.code()), error);
+        Delta::open(channel, "n", &[]).await.unwrap();
+    }
 }

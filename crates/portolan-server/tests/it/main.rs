@@ -14,6 +14,7 @@ mod faults;
 mod fetch;
 mod health;
 mod http2;
+mod incomplete_requests;
 mod lifecycle;
 mod load_reports;
 mod logs;

@@ -115,6 +115,47 @@ async fn a_step_without_other_nodes_uses_their_rate_from_the_step_before() {
     assert!(run(&check, [plain(1000, 400), None]).await.is_err());
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_tolerance_sets_the_excess_of_errors_that_fails_the_check() {
+    for (check, percent, passes) in [
+        (ErrorRateCheck::new(), 1, true),
+        (ErrorRateCheck::new().with_tolerance(0.0), 1, false),
+        (ErrorRateCheck::new(), 20, false),
+        (ErrorRateCheck::new().with_tolerance(0.25), 20, true),
+        (ErrorRateCheck::new().with_tolerance(0.25), 30, false),
+        (ErrorRateCheck::new().with_tolerance(1.0), 100, true),
+    ] {
+        let result = run(&check, [plain(10_000, 100 * percent), plain(10_000, 0)]).await;
+        assert_eq!(result.is_ok(), passes, "{percent} %: {result:?}");
+    }
+}
+
+#[test]
+#[should_panic(expected = "the tolerance is a share from 0 to 1, not 2")]
+fn a_tolerance_in_percent_panics() {
+    let _ = ErrorRateCheck::new().with_tolerance(2.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_collects_the_minimum_of_requests_unless_the_maximum_wait_ends_first() {
+    let waiting_for = |requests| ErrorRateCheck::new().with_min_requests(requests);
+    // The canaries report 200 requests together after 7.5 s, and then in each interval.
+    for (check, judged) in [
+        (ErrorRateCheck::new(), 200),
+        (waiting_for(0), 200),
+        (waiting_for(600), 600),
+        (waiting_for(u64::MAX), 1000),
+        (waiting_for(u64::MAX).with_max_wait(3 * INTERVAL), 400),
+    ] {
+        let result = run(&check, [plain(100, 100), plain(100, 0)]).await;
+        let error = result.expect_err("each request of the canaries fails");
+        assert!(
+            error.contains(&format!("{judged} of {judged} requests")),
+            "{judged}: {error}"
+        );
+    }
+}
+
 /// A check that has had reports for a minute.
 fn with_history(nodes: usize, mut load: impl FnMut(usize) -> Option<Load>) -> ErrorRateCheck {
     let check = ErrorRateCheck::new();

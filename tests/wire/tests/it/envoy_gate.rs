@@ -168,3 +168,21 @@ fn the_error_for_an_undecodable_body_names_the_resource() {
     let error = error.unwrap_err();
     assert!(error.to_string().contains("\"broken\""), "{error}");
 }
+
+#[test]
+fn envoy_gets_the_declared_clusters_and_the_node_of_the_bootstrap() {
+    let directory = TempDir::new().unwrap();
+    let gate = EnvoyGate::new(program(&directory, &rejecting("of-the-proxies")));
+    assert_eq!(gate.validate(&snapshot()).unwrap(), Verdict::Accepted);
+
+    // The clones must not reuse that verdict.
+    let node = build::node("of-the-proxies", "edge");
+    let bootstrap = build::bootstrap(node, build::static_cluster("xds", []));
+    for changed in [
+        gate.clone().with_cluster("of-the-proxies"),
+        gate.with_bootstrap(&bootstrap),
+    ] {
+        let verdict = changed.validate(&snapshot()).unwrap();
+        assert!(matches!(verdict, Verdict::Rejected(_)), "{verdict:?}");
+    }
+}

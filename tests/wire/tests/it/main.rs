@@ -1,5 +1,6 @@
 //! Tests of several crates together, without real clients.
 
+mod balancer;
 mod builders;
 mod churn;
 mod defaults;
@@ -9,6 +10,7 @@ mod faults;
 mod logs;
 mod network;
 mod own_process;
+mod plane_settings;
 mod publishing;
 mod released;
 mod testbed;

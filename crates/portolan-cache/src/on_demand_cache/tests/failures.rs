@@ -130,3 +130,27 @@ fn each_reason_of_a_failure_is_logged_once_per_minute() {
     assert_eq!(logged.len(), 1, "{logged:#?}");
     assert!(logged[0].contains("suppressed=6"), "{logged:#?}");
 }
+
+#[test]
+fn the_limits_set_when_a_lookup_fails_and_when_it_is_retried() {
+    let defaults = OnDemandLimits::default;
+    for (limits, fails_at, retried_at) in [
+        (defaults(), 4, 14),
+        (defaults().with_deadline(SECOND * 7), 7, 17),
+        (defaults().with_retry_after(SECOND * 2), 4, 6),
+    ] {
+        let bed = bed(limits);
+        let mut stream = bed.open("x");
+        stream.subscribe(&["od"]);
+        let ticket = bed.resolve_one(Duration::ZERO);
+
+        bed.steps(SECOND * (fails_at - 1));
+        assert_eq!(stream.sees("od"), "?");
+        bed.steps(SECOND * fails_at);
+        assert_eq!(stream.sees("od"), "UNAVAILABLE");
+
+        let (too_early, ..) = bed.steps(SECOND * (retried_at - 1));
+        assert_eq!(too_early, []);
+        assert_eq!(bed.resolve_one(SECOND * retried_at), ticket);
+    }
+}

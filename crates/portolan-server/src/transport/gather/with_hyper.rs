@@ -1,17 +1,19 @@
 //! Checks the assumptions of a gathering connection about hyper and h2. If an update of these crates fails a test here, the module is wrong.
 
 use std::convert::Infallible;
-use std::future::{Ready, ready};
+use std::future::{Ready, pending, ready};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
+use portolan_core::{Node, Peer, Source, StreamError, View};
+use portolan_harness::{Delta, connect};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -21,6 +23,8 @@ use tonic::transport::server::Connected;
 use tower_service::Service;
 
 use super::{Gathered, Lenders, MAX_SLICES};
+use crate::XdsServer;
+use crate::transport::{Incoming, Serve};
 
 const FRAME: usize = 16 * 1024;
 
@@ -156,4 +160,30 @@ async fn hyper_lends_its_frames_polls_again_and_shuts_down() {
 async fn without_gathering_each_frame_has_its_own_write() {
     let calls = serve_one_response(None).await;
     assert_eq!(calls.long_writes.load(Ordering::Relaxed), FRAMES);
+}
+
+#[derive(Debug)]
+struct NoResources;
+
+impl Source for NoResources {
+    fn open(&self, _: &Arc<Node>, _: &Peer, _: Waker) -> Result<Box<dyn View>, StreamError> {
+        Err(StreamError::denied("no resources"))
+    }
+}
+
+/// A real socket does not count its writes. The tests above show that the lenders decide their number.
+async fn a_connection_has_a_lender(configure: fn(Serve) -> Serve) -> bool {
+    let xds = XdsServer::builder(Arc::new(NoResources)).build();
+    let incoming = Incoming::bind("127.0.0.1:0").unwrap();
+    let address = incoming.local_addr().unwrap();
+    tokio::spawn(configure(xds.serve(incoming)).until(pending::<()>()));
+    let channel = connect(address).await.unwrap();
+    let _stream = Delta::open(channel, "n", &[]).await.unwrap();
+    !xds.lenders().is_empty()
+}
+
+#[tokio::test]
+async fn a_server_gathers_frames_unless_that_is_switched_off() {
+    assert!(a_connection_has_a_lender(|serve| serve).await);
+    assert!(!a_connection_has_a_lender(Serve::without_gathered_frames).await);
 }
