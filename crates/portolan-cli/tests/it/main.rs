@@ -23,5 +23,6 @@ mod plan;
 mod production;
 mod proxies;
 mod released;
+mod released_plan;
 mod serve;
 mod standby;
