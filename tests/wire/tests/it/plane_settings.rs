@@ -62,7 +62,7 @@ async fn all_checks_deny_three_kinds_of_mistakes_that_pass_by_default() -> Resul
     for (mistake, named) in [
         (gateway(service(1), 10, "absent"), "absent"),
         (gateway(service(0), 10, "web"), "connect_timeout"),
-        (gateway(service(1), 1, "web"), "virtual hosts"),
+        (gateway(service(1), 1, "web"), "VirtualHost"),
     ] {
         let by_default = builder().start();
         let checked = builder().with_all_checks(RegexLimit::RAISED).start();
