@@ -10,7 +10,7 @@ use portolan_engine::{DeltaRequest, Variant};
 
 use crate::{Client, Collection, Stream, Wants};
 
-const SIZES: [usize; 2] = [1_000, 10_000];
+const SIZES: [u32; 2] = [1_000, 10_000];
 
 const KIB: usize = 1024;
 
@@ -58,11 +58,12 @@ fn kept(variant: Variant, shape: Shape, size: usize) -> [usize; 2] {
 }
 
 fn assert_flat(variant: Variant, shape: Shape, max: usize) {
-    let kept = SIZES.map(|size| kept(variant, shape, size));
+    let sizes = SIZES.map(|size| portolan_cases::count(size) as usize);
+    let kept = sizes.map(|size| kept(variant, shape, size));
     let all = kept.as_flattened();
     let (least, most) = (all.iter().min(), all.iter().max());
     let (least, most) = (*least.expect("sizes"), *most.expect("sizes"));
-    let table = format!("{variant:?} {shape:?} at {SIZES:?}: {kept:?} bytes");
+    let table = format!("{variant:?} {shape:?} at {sizes:?}: {kept:?} bytes");
     println!("{table}");
     assert!(most <= max, "{table}");
     assert!(most - least <= KIB, "{table}");

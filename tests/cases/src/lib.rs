@@ -15,6 +15,13 @@ pub fn count(all: u32) -> u32 {
     all.div_ceil(SHARE)
 }
 
+/// The cases to run, for a test that tries one rule on each element of a long list. The share is spread over the list, and includes
+/// its first element.
+pub fn share<T>(all: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    let step = if is_full_run() { 1 } else { SHARE as usize };
+    all.into_iter().step_by(step)
+}
+
 /// Whether all cases run. Only then can a test require that its cases have reached each rare situation.
 #[must_use]
 pub fn is_full_run() -> bool {

@@ -12,7 +12,7 @@ use super::*;
 
 const TYPES: [TypeUrl; 5] = [CLUSTER, ENDPOINT, ROUTE, SECRET, LISTENER];
 const NAMES: [&str; 4] = ["b", "a", "ab", "c"];
-const HISTORIES: usize = 3000;
+const HISTORIES: u32 = 3000;
 
 /// A position in [`TYPES`] and one in [`NAMES`].
 type Place = (u8, u8);
@@ -140,12 +140,13 @@ fn checks_for(history: usize) -> Checks {
 
 #[test]
 fn a_checker_with_proofs_finds_the_same_as_one_that_always_searches() {
+    let count = portolan_cases::count(HISTORIES) as usize;
     let mut runner = TestRunner::deterministic();
     let histories = (vec(any_edit(), 0..12), vec(any_edit(), 0..4));
     let mut first_proofs = 0;
     let mut later_proofs = 0;
     let mut kinds = BTreeSet::new();
-    for number in 0..HISTORIES {
+    for number in 0..count {
         let history = histories.new_tree(&mut runner).unwrap().current();
         let (before_first_check, later) = &history;
         let checks = Arc::new(checks_for(number));
@@ -169,8 +170,8 @@ fn a_checker_with_proofs_finds_the_same_as_one_that_always_searches() {
             later_proofs += compare(&snapshot);
         }
     }
-    assert!(first_proofs > HISTORIES / 4, "{first_proofs}");
-    assert!(later_proofs > HISTORIES / 30, "{later_proofs}");
+    assert!(first_proofs > count / 4, "{first_proofs}");
+    assert!(later_proofs > count / 30, "{later_proofs}");
     for kind in [
         FindingKind::Missing,
         FindingKind::Unreferenced,
@@ -183,10 +184,11 @@ fn a_checker_with_proofs_finds_the_same_as_one_that_always_searches() {
 
 #[test]
 fn sound_additions_leave_nothing_for_the_search_to_find() {
+    let count = portolan_cases::count(HISTORIES) as usize;
     let mut runner = TestRunner::deterministic();
     let histories = (vec(any_edit(), 0..6), vec(any_edit(), 1..4));
     let mut proofs = 0;
-    for number in 0..HISTORIES {
+    for number in 0..count {
         let history = histories.new_tree(&mut runner).unwrap().current();
         let (earlier, together) = &history;
         let checks = Arc::new(checks_for(number));
@@ -210,7 +212,7 @@ fn sound_additions_leave_nothing_for_the_search_to_find() {
             assert!(is_sound, "{number}: {history:?}: {report:?}");
         }
     }
-    assert!(proofs > HISTORIES / 10, "{proofs}");
+    assert!(proofs > count / 10, "{proofs}");
 }
 
 #[test]

@@ -129,7 +129,19 @@ fn a_chain_that_the_search_cannot_reach_is_a_gap() {
 #[test]
 fn a_regex_with_exponentially_many_states_is_a_gap() {
     let side = |regex: &str| shop(&[], &[route("r", json!({"safe_regex": {"regex": regex}}))]);
-    let impact = compare(&side("/[ab]*a[ab]{40}"), &side("/[ab]*a[ab]{39}[ab]"));
+    // The limit of the search also counts the length of its texts, so a long prefix reaches it much sooner.
+    let prefix = if portolan_cases::is_full_run() {
+        String::new()
+    } else {
+        "a".repeat(2000)
+    };
+    let with_exponent = |exponent: u32| {
+        let old = format!("/{prefix}[ab]*a[ab]{{{exponent}}}");
+        let new = format!("/{prefix}[ab]*a[ab]{{{}}}[ab]", exponent - 1);
+        compare(&side(&old), &side(&new))
+    };
+    assert!(with_exponent(3).gaps().is_empty());
+    let impact = with_exponent(40);
     assert!(impact.gaps()[0].contains("too complex"), "{impact:?}");
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use portolan_cases::share;
 use portolan_core::Snapshot;
 use portolan_explain::Evaluator;
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
@@ -75,6 +76,11 @@ fn edits(message: &MessageDescriptor, base: &Value, depth: usize) -> Vec<Edit> {
         }
     }
     all
+}
+
+/// This run's share of the edits of an empty message, and of the level below.
+fn share_of_edits(name: &str) -> Vec<Edit> {
+    share(edits(&message(name), &json!({}), 1)).collect()
 }
 
 fn kind_of_value(field: &FieldDescriptor) -> Kind {
@@ -170,10 +176,11 @@ fn with_table(table: Value) -> Snapshot {
 
 #[test]
 fn no_field_of_an_http_filter_changes_silently() {
-    let mut count = 0;
-    for name in messages_of("http", HTTP_FILTERS) {
-        let edits = edits(&message(&name), &json!({}), 0);
-        count += edits.len();
+    let names = messages_of("http", HTTP_FILTERS);
+    let edits_of = |name: &str| edits(&message(name), &json!({}), 0);
+    let count: usize = names.iter().map(|name| edits_of(name).len()).sum();
+    for name in share(names) {
+        let edits = edits_of(&name);
         let config = |fields: &Value| typed(&name, fields.clone());
         for silent in [
             silent_fields(&edits, |fields| in_listener(config(fields), false)),
@@ -195,7 +202,7 @@ fn no_field_of_a_network_filter_or_a_listener_filter_changes_silently() {
         "network",
         "connection_limit ext_authz local_ratelimit ratelimit rbac",
     ) {
-        let silent = silent_fields(&edits(&message(&name), &json!({}), 1), |fields| {
+        let silent = silent_fields(&share_of_edits(&name), |fields| {
             let mut chain = chain("routes", &[]);
             let filter = json!({"name": "f", "typed_config": typed(&name, fields.clone())});
             chain["filters"].as_array_mut().unwrap().insert(0, filter);
@@ -207,7 +214,7 @@ fn no_field_of_a_network_filter_or_a_listener_filter_changes_silently() {
         "listener",
         "http_inspector original_src proxy_protocol tls_inspector",
     ) {
-        let silent = silent_fields(&edits(&message(&name), &json!({}), 1), |fields| {
+        let silent = silent_fields(&share_of_edits(&name), |fields| {
             let mut listener = listener(&[chain("routes", &[])]);
             listener["listener_filters"] =
                 json!([{"name": "f", "typed_config": typed(&name, fields.clone())}]);
@@ -233,7 +240,7 @@ fn a_typed_struct_equals_its_type_in_each_field() {
                 in_listener(config, false)
             }
         };
-        for edit in edits(&message(&name), &json!({}), 1) {
+        for edit in share_of_edits(&name) {
             let plain = side(typed(&name, edit.new.clone()));
             let as_struct = side(typed_struct(&name, &edit.new));
             assert!(is_silent(&plain, &as_struct), "{name}: {}", edit.field);
@@ -295,17 +302,21 @@ fn only_names_of_a_listener_change_silently() {
 #[test]
 fn no_field_of_the_protocol_options_or_the_router_changes_silently() {
     let side = |fields: Value| shop_with_manager(&fields, &[to("a", "/")]);
-    let of = |name: &str| edits(&message(name), &json!({}), 1);
     for silent in [
-        silent_fields(&of("config.core.v3.HttpProtocolOptions"), |own| {
-            side(json!({"common_http_protocol_options": own}))
-        }),
-        silent_fields(&of("config.core.v3.Http2ProtocolOptions"), |own| {
-            side(json!({"http2_protocol_options": own}))
-        }),
-        silent_fields(&of("extensions.filters.http.router.v3.Router"), |own| {
-            side(json!({"http_filters": [filter("router", "router.v3.Router", own.clone())]}))
-        }),
+        silent_fields(
+            &share_of_edits("config.core.v3.HttpProtocolOptions"),
+            |own| side(json!({"common_http_protocol_options": own})),
+        ),
+        silent_fields(
+            &share_of_edits("config.core.v3.Http2ProtocolOptions"),
+            |own| side(json!({"http2_protocol_options": own})),
+        ),
+        silent_fields(
+            &share_of_edits("extensions.filters.http.router.v3.Router"),
+            |own| {
+                side(json!({"http_filters": [filter("router", "router.v3.Router", own.clone())]}))
+            },
+        ),
     ] {
         assert_eq!(silent, [""; 0]);
     }

@@ -1,5 +1,7 @@
 //! The conformance cases against all sources of this repository, each run as a test. Cases with several types run
 //! against a [`LinearCache`] for each type, combined in a mux.
+//!
+//! Each case runs against the snapshot cache. Without `PORTOLAN_ALL_CASES`, the other sources get only a share of the cases.
 
 mod mux;
 mod on_demand;
@@ -20,20 +22,22 @@ fn main() -> ExitCode {
     // Cargo does not pass `--quiet` to this harness, and a line for each of its tests would fill a terminal.
     arguments.format.get_or_insert(FormatSetting::Terse);
     let mut trials = Vec::new();
+    let mut on_other_sources = Vec::new();
     for run in conformance::runs(conformance::cases()) {
-        trials.push(trial("test_source", run.clone(), TestSource::new));
-        trials.push(match run.only_type() {
+        on_other_sources.push(trial("test_source", run.clone(), TestSource::new));
+        on_other_sources.push(match run.only_type() {
             Some(url) => {
                 let make = move || LinearCacheSource::new(&url);
                 trial("linear_cache", run.clone(), make)
             }
             None => trial("linear_caches", run.clone(), mux::Linear::new),
         });
-        trials.push(trial("mux_by_type", run.clone(), mux::ByType::new));
-        trials.push(trial("mux_union", run.clone(), mux::Unions::new));
-        trials.push(trial("on_demand", run.clone(), on_demand::OnDemand::new));
+        on_other_sources.push(trial("mux_by_type", run.clone(), mux::ByType::new));
+        on_other_sources.push(trial("mux_union", run.clone(), mux::Unions::new));
+        on_other_sources.push(trial("on_demand", run.clone(), on_demand::OnDemand::new));
         trials.push(trial("snapshot_cache", run, SnapshotCacheSource::new));
     }
+    trials.extend(portolan_cases::share(on_other_sources));
     libtest_mimic::run(&arguments, trials).exit_code()
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Client and server share a thread and a virtual clock, which advances only while both are idle, so waiting takes no
 //! time. Runs whose client stops reading are left out, because the transport decides how much it buffers until then.
+//! Without `PORTOLAN_ALL_CASES`, only a share of the cases runs.
 
 mod messages;
 mod server;
@@ -26,7 +27,7 @@ fn main() -> ExitCode {
         ("wire", Store::Snapshots),
         ("wire_mux_union", Store::Unions),
     ];
-    let trials = trials.flat_map(|run| {
+    let trials = portolan_cases::share(trials).flat_map(|run| {
         stores.map(|(name, store)| {
             let run = run.clone();
             Trial::test(format!("{name}::{run}"), move || play(&run, store))
