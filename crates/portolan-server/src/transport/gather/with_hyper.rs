@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use portolan_core::{Node, Peer, Source, StreamError, View};
+use portolan_core::{Announced, Node, Peer, Source, StreamError, View};
 use portolan_harness::{Delta, connect};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 use tokio::sync::oneshot;
@@ -168,6 +168,12 @@ struct NoResources;
 impl Source for NoResources {
     fn open(&self, _: &Arc<Node>, _: &Peer, _: Waker) -> Result<Box<dyn View>, StreamError> {
         Err(StreamError::denied("no resources"))
+    }
+
+    fn register_announcer(&self, _: Waker) {}
+
+    fn announce(&self, _: usize) -> Announced {
+        Announced::All
     }
 }
 
