@@ -1,4 +1,5 @@
 //! Gate: the dependencies between the crates have one direction, and the protocol engine has no I/O.
+//! The examples and the tests also select the same features of the libraries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +8,7 @@ use anyhow::{Result, ensure};
 use crate::adapters;
 use crate::import_cycles;
 use crate::metadata::{Metadata, Package};
+use crate::shared_build;
 use crate::workspace::Workspace;
 
 /// The allowed dependencies of each library. A new dependency changes the architecture and needs a paragraph in a design page.
@@ -170,6 +172,7 @@ const LEAVES: &[&str] = &[
     "portolan-examples",
     "portolan-fuzz-targets",
     "portolan-load",
+    "portolan-test-features",
     "portolan-tests",
     "portolan-wire-tests",
 ];
@@ -195,6 +198,7 @@ const IMPURE: &[&str] = &["hyper", "prost", "tokio", "tonic"];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     import_cycles::check(workspace)?;
+    shared_build::check(workspace)?;
     let mut metadata = Metadata::load(workspace)?;
     metadata
         .packages

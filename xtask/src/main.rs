@@ -37,6 +37,7 @@ mod python;
 mod quick;
 mod scripts;
 mod settings;
+mod shared_build;
 mod sizes;
 mod spelling;
 mod status;
