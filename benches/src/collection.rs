@@ -116,7 +116,7 @@ impl Collection {
         view
     }
 
-    fn publish(&self, snapshot: Snapshot) {
+    pub(crate) fn publish(&self, snapshot: Snapshot) {
         let _ = self.writer.set(&GROUP.to_owned(), snapshot);
         let _ = self.reader.announce(usize::MAX);
     }

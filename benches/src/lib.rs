@@ -5,6 +5,7 @@
 mod client;
 mod clusters;
 mod collection;
+mod gateway;
 #[cfg(test)]
 mod heap_tests;
 mod linear;
@@ -15,6 +16,7 @@ mod stream;
 pub use client::{Client, Wants};
 pub use clusters::{Clusters, cluster};
 pub use collection::Collection;
+pub use gateway::{Gateway, Layout, Service};
 pub use linear::Linear;
 pub use mux::Mux;
 pub use sparse::Sparse;

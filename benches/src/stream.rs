@@ -16,6 +16,7 @@ use crate::collection::SameName;
 pub struct Stream {
     session: Session,
     view: Box<dyn View>,
+    now: Duration,
 }
 
 impl Stream {
@@ -38,10 +39,11 @@ impl Stream {
         Self::with(collection.open(Waker::noop().clone()), variant, &CONFIG)
     }
 
-    fn with(view: Box<dyn View>, variant: Variant, config: &Arc<SessionConfig>) -> Self {
+    pub(crate) fn with(view: Box<dyn View>, variant: Variant, config: &Arc<SessionConfig>) -> Self {
         Self {
             session: Session::new(variant, Scope::Aggregated, Arc::clone(config)),
             view,
+            now: Duration::ZERO,
         }
     }
 
@@ -73,6 +75,20 @@ impl Stream {
         assert!(response.is_none(), "there is nothing to say");
     }
 
+    pub(crate) fn now(&self) -> Duration {
+        self.now
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        self.session.poll_timeout()
+    }
+
+    pub(crate) fn advance_to(&mut self, now: Duration) {
+        self.now = now;
+        self.session.handle_timeout(now);
+        self.tell_events();
+    }
+
     pub(crate) fn wake(&mut self) {
         self.session.handle_change();
         self.tell_events();
@@ -85,7 +101,7 @@ impl Stream {
     }
 
     pub(crate) fn respond(&mut self) -> Option<Response> {
-        let response = self.session.poll_response(Duration::ZERO, &*self.view);
+        let response = self.session.poll_response(self.now, &*self.view);
         self.tell_events();
         response
     }

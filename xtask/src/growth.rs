@@ -1,5 +1,5 @@
-//! Gate: the cost of a stream does not grow with the number of resources. Callgrind counts instructions, so the result
-//! does not depend on the machine and its load.
+//! Gate: the cost of a stream does not grow with the number of resources, and that of a large change is not quadratic.
+//! Callgrind counts instructions, so the result does not depend on the machine and its load.
 
 use std::path::PathBuf;
 use std::thread;
@@ -83,6 +83,8 @@ enum Growth {
     Connection,
     Resources,
     Validation,
+    References,
+    Linear,
 }
 
 impl Growth {
@@ -95,6 +97,8 @@ impl Growth {
             Self::Connection,
             Self::Resources,
             Self::Validation,
+            Self::References,
+            Self::Linear,
         ];
         all.into_iter().find(|growth| format!("{growth:?}") == text)
     }
@@ -102,7 +106,10 @@ impl Growth {
     /// Maximum number of instructions for each additional resource.
     fn max_slope(self) -> Option<f64> {
         match self {
-            Self::Flat | Self::Validation => None,
+            Self::Flat | Self::Validation | Self::Linear => None,
+            // A service counts as ten resources, and has up to three references in one resource. Sufficient to compare each of
+            // them with its previous version, but not to search it in a set.
+            Self::References => Some(50.0),
             // A chunk has about 100 resources. Accessing each of them would cost ten times as much.
             Self::Chunks => Some(3.0),
             // Sufficient to read, sort and compare a name once, but not twice.
@@ -114,6 +121,15 @@ impl Growth {
             // Sufficient to read the references of a cluster and its endpoints, to validate both, and to update the
             // index.
             Self::Resources => Some(110_000.0),
+        }
+    }
+
+    /// Maximum ratio between the largest and the smallest size, for a cost without a maximum slope.
+    fn max_ratio(self) -> f64 {
+        match self {
+            // These steps only have the first two sizes. A quadratic cost has the ratio 100.
+            Self::Linear => 10.0 * MAX_RATIO,
+            _ => MAX_RATIO,
         }
     }
 
@@ -263,11 +279,12 @@ impl Cost {
         if self.instructions.iter().any(|count| *count > most) {
             return Some(format!("{what}: more than {most} instructions"));
         }
+        let max_ratio = self.growth.max_ratio();
         match self.growth.max_slope() {
             // This condition is also true for NaN.
-            None if ratio <= MAX_RATIO => None,
+            None if ratio <= max_ratio => None,
             None => Some(format!(
-                "{what}: {ratio:.2} times as much among the most, limit {MAX_RATIO}"
+                "{what}: {ratio:.2} times as much among the most, limit {max_ratio}"
             )),
             Some(max) if slope <= max => None,
             Some(max) => Some(format!("{what}: {slope:.2} more per resource, limit {max}")),
@@ -292,7 +309,7 @@ fn table(costs: &[Cost]) -> String {
         }
         let allowed = match cost.growth.max_slope() {
             None if cost.growth.max_total() < u64::MAX => cost.growth.max_total().to_string(),
-            None => format!("ratio {MAX_RATIO}"),
+            None => format!("ratio {}", cost.growth.max_ratio()),
             Some(max) => format!("{max} per resource"),
         };
         let beside = cost.ratio_beside().map(|ratio| format!("{ratio:.3}"));
@@ -350,6 +367,12 @@ mod tests {
             Some("push: 1.51 times as much among the most, limit 1.5")
         );
         assert!(cost(Growth::Flat, [0, 0, 0]).finding().is_some());
+    }
+
+    #[test]
+    fn a_linear_cost_may_grow_a_little_faster_than_the_size() {
+        assert_eq!(cost(Growth::Linear, [1000, 15_000]).finding(), None);
+        assert!(cost(Growth::Linear, [1000, 15_100]).finding().is_some());
     }
 
     #[test]

@@ -5,12 +5,14 @@
 //!
 //! A snapshot of size *n* has *n* clusters, *n* assignments with the same names, and *n* endpoints in one glob collection, each
 //! of 200 bytes. The counts cover the cache, the sessions and the references, but not gRPC, HTTP/2, sockets and the stream's task.
+//! The gateways in [`transitions`] have *n*/10 services.
 //!
 //! The kinds of [`Growth`] name the steps that may grow, and why.
 
 mod consistency;
 mod reconnect;
 mod shapes;
+mod transitions;
 
 use std::hint::black_box;
 use std::process::ExitCode;
@@ -37,6 +39,9 @@ fn main() -> ExitCode {
     // The largest size would double the time of the gate.
     if size <= 10_000 {
         shapes::connections(&collection);
+        for (name, layout) in transitions::LAYOUTS {
+            transitions::run(name, layout, size / 10);
+        }
     }
     ExitCode::SUCCESS
 }
@@ -61,6 +66,10 @@ enum Growth {
     Resources,
     /// No growth, and within the promised cost of validation.
     Validation,
+    /// A few instructions for each reference of a resource that the stream sends. The stream checks which of them are new to its client.
+    References,
+    /// In proportion to the size, apart from sorting and searching. The step changes all services, or is the first to read a large resource.
+    Linear,
 }
 
 /// Runs a step and measures it.
