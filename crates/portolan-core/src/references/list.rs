@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use super::{Reference, SourceId, Strength};
 use crate::interner::Interner;
@@ -17,7 +17,7 @@ use crate::{Name, TypeUrl};
 pub(super) const MIN_SHARED: usize = 16;
 
 /// The long lists of references in the process.
-static LISTS: LazyLock<Interner<Box<[Reference]>>> = LazyLock::new(Interner::default);
+static LISTS: LazyLock<Interner<SharedList>> = LazyLock::new(Interner::default);
 
 /// The names and paths in these lists.
 static TEXTS: LazyLock<Interner<str>> = LazyLock::new(Interner::default);
@@ -25,23 +25,85 @@ static TEXTS: LazyLock<Interner<str>> = LazyLock::new(Interner::default);
 #[derive(Clone)]
 pub(super) enum ReferenceList {
     Own(Box<[Reference]>),
-    Shared(Arc<Box<[Reference]>>),
+    Shared(Arc<SharedList>),
+}
+
+/// A long list. Each stream queries it in each plan, so the first query of each kind builds an index of positions.
+pub(super) struct SharedList {
+    references: Box<[Reference]>,
+    by_name: OnceLock<Box<[usize]>>,
+    unusual: OnceLock<Box<[usize]>>,
+}
+
+impl SharedList {
+    /// The positions of the references with this name, in ascending order.
+    fn positions_of(&self, name: &Name) -> &[usize] {
+        let name_at = |position: &usize| &self.references[*position].name;
+        let by_name = self.by_name.get_or_init(|| {
+            let mut positions = Box::from_iter(0..self.references.len());
+            positions.sort_by_key(name_at);
+            positions
+        });
+        let rest = &by_name[by_name.partition_point(|position| name_at(position) < name)..];
+        let equal = rest.iter().take_while(|position| name_at(position) == name);
+        &rest[..equal.count()]
+    }
+
+    fn unusual_positions(&self) -> &[usize] {
+        self.unusual.get_or_init(|| {
+            let positions = 0..self.references.len();
+            positions
+                .filter(|position| is_unusual(&self.references[*position]))
+                .collect()
+        })
+    }
+}
+
+fn is_unusual(reference: &Reference) -> bool {
+    reference.own_stream || reference.mirror || reference.zero_weight
 }
 
 impl ReferenceList {
     /// Returns the list in use with these references, or adds one. The first case allocates nothing.
     pub(super) fn find_or_share(references: &[BorrowedReference<'_>]) -> Self {
-        let is_equal = |known: &[Reference]| {
-            let known = known.iter().map(BorrowedReference::of);
+        let is_equal = |known: &SharedList| {
+            let known = known.references.iter().map(BorrowedReference::of);
             known.eq(references.iter().copied())
         };
         let hash = LISTS.hash(references);
-        if let Some(equal) = LISTS.get(hash, |known| is_equal(known)) {
+        if let Some(equal) = LISTS.get(hash, is_equal) {
             return Self::Shared(equal);
         }
         let list = references.iter().map(BorrowedReference::with_shared_texts);
-        let list = Arc::new(list.collect());
-        Self::Shared(LISTS.share(hash, &list, |known| is_equal(known)))
+        let list = Arc::new(SharedList {
+            references: list.collect(),
+            by_name: OnceLock::new(),
+            unusual: OnceLock::new(),
+        });
+        Self::Shared(LISTS.share(hash, &list, is_equal))
+    }
+
+    pub(super) fn named<'a>(&'a self, name: &Name) -> impl Iterator<Item = &'a Reference> {
+        let candidates = self.candidates(|list| list.positions_of(name));
+        candidates.filter(move |reference| reference.name == *name)
+    }
+
+    pub(super) fn unusual(&self) -> impl Iterator<Item = &Reference> {
+        let candidates = self.candidates(SharedList::unusual_positions);
+        candidates.filter(|reference| is_unusual(reference))
+    }
+
+    /// All references of a short list, or those of a long one that an index selects.
+    fn candidates<'a>(
+        &'a self,
+        index: impl FnOnce(&'a SharedList) -> &'a [usize],
+    ) -> impl Iterator<Item = &'a Reference> {
+        let (all, positions): (&[Reference], &[usize]) = match self {
+            Self::Own(list) => (list, &[]),
+            Self::Shared(list) => (&[], index(list)),
+        };
+        all.iter()
+            .chain(positions.iter().map(|position| &self[*position]))
     }
 
     /// Returns the shared form of a long list.
@@ -68,7 +130,7 @@ impl Deref for ReferenceList {
     fn deref(&self) -> &[Reference] {
         match self {
             Self::Own(list) => list,
-            Self::Shared(list) => list,
+            Self::Shared(list) => &list.references,
         }
     }
 }
@@ -185,8 +247,10 @@ impl fmt::Debug for Path {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
-    use crate::well_known::CLUSTER;
+    use crate::well_known::{CLUSTER, ROUTE};
     use crate::{Facts, ReadyWhen};
 
     fn facts(path: &'static str) -> Facts {
@@ -195,6 +259,27 @@ mod tests {
             Vec::from_iter((0..MIN_SHARED).map(reference)),
             ReadyWhen::Acked,
         )
+    }
+
+    proptest! {
+        #[test]
+        fn the_indices_of_a_list_find_the_same_references_as_a_scan(
+            entries in prop::collection::vec(("[a-f]", 0..6), 0..3 * MIN_SHARED),
+            name in "[a-g]",
+        ) {
+            let all = Vec::from_iter(entries.into_iter().map(|(name, kind)| {
+                Reference::new(if kind == 0 { ROUTE } else { CLUSTER }, name, "")
+                    .with_own_stream(kind == 1)
+                    .with_mirror(kind == 2)
+                    .with_zero_weight(kind == 3)
+            }));
+            let facts = Facts::new(all.clone(), ReadyWhen::Acked).shared();
+            let name = Name::from(name);
+            let named = all.iter().filter(|to| to.target == CLUSTER && to.name == name);
+            prop_assert!(facts.references_named(&CLUSTER, &name).eq(named));
+            let unusual = all.iter().filter(|to| to.is_on_own_stream() || !to.gets_requests());
+            prop_assert!(facts.unusual_references().eq(unusual));
+        }
     }
 
     #[test]

@@ -139,6 +139,24 @@ impl Facts {
             .map(|r| &r.name)
     }
 
+    /// The references to one resource, in their order. The stored facts of a resource find them without a scan.
+    #[doc(hidden)]
+    pub fn references_named<'a>(
+        &'a self,
+        target: &TypeUrl,
+        name: &Name,
+    ) -> impl Iterator<Item = &'a Reference> {
+        let named = self.references.named(name);
+        named.filter(move |reference| reference.target == *target)
+    }
+
+    /// The mirrors, the clusters with the weight 0 and the references on a separate stream, in their order. The stored facts of a
+    /// resource find them without a scan.
+    #[doc(hidden)]
+    pub fn unusual_references(&self) -> impl Iterator<Item = &Reference> {
+        self.references.unusual()
+    }
+
     /// The condition under which a client can use the resource.
     #[must_use]
     pub fn ready_when(&self) -> ReadyWhen {

@@ -126,6 +126,9 @@ impl Chunk {
         target: &TypeUrl,
         name: &str,
     ) -> bool {
+        if !self.summary(references).refers_to_type(target) {
+            return false;
+        }
         let referenced = self.referenced.get_or_init(|| {
             let facts = self
                 .resources

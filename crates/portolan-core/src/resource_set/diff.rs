@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::chunk::{Chunk, EncodedLen};
 use super::new_references::{self, NewReference};
 use super::selection::coalesce;
+use super::stored::StoredResults;
 use super::{Changes, ResourceSet, ValueId};
 use crate::internal::lock;
 use crate::{EntryForm, Name, References, Resource};
@@ -27,6 +28,7 @@ pub struct Diff {
     delta: OnceLock<Arc<[Bytes]>>,
     new_references: OnceLock<Box<[NewReference]>>,
     dropped_references: OnceLock<Box<[NewReference]>>,
+    pub(super) results: StoredResults,
 }
 
 impl Diff {
@@ -93,6 +95,7 @@ impl Diff {
             delta: OnceLock::new(),
             new_references: OnceLock::new(),
             dropped_references: OnceLock::new(),
+            results: StoredResults::default(),
         }
     }
 

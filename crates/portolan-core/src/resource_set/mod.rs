@@ -8,7 +8,9 @@ mod former;
 mod name_index;
 mod new_references;
 mod readers;
+mod referenced;
 mod selection;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +28,7 @@ use self::former::Mixtures;
 use self::name_index::NameIndex;
 pub use self::new_references::NewReference;
 use self::readers::Readers;
+use self::referenced::Referenced;
 pub use self::selection::{Selection, coalesce};
 use crate::{Name, Pool, References, Resource, TypeUrl, Version, xdstp};
 
@@ -84,6 +87,7 @@ pub(crate) struct Inner {
     readers: Readers,
     memo: Mutex<Memo>,
     mixtures: Mutex<Mixtures>,
+    referenced: Referenced,
     name_index: OnceLock<Arc<NameIndex>>,
 }
 
@@ -147,6 +151,7 @@ impl ResourceSet {
             readers,
             memo: Mutex::default(),
             mixtures: Mutex::default(),
+            referenced: Referenced::default(),
             name_index: OnceLock::new(),
         }))
     }
@@ -291,8 +296,17 @@ impl ResourceSet {
         all.filter(move |r| r.glob().is_some_and(|g| g.as_str() == glob))
     }
 
+    /// The resources whose names start with `prefix`, sorted by name.
+    #[doc(hidden)]
+    pub fn starting_with<'a>(&'a self, prefix: &str) -> impl Iterator<Item = &'a Resource> {
+        let entries = self
+            .from(prefix)
+            .take_while(move |entry| entry.name().starts_with(prefix));
+        entries.filter(|entry| entry.is_resource())
+    }
+
     /// The resources with this name or a greater one.
-    fn from<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Resource> {
+    fn from<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Resource> {
         let chunks = &self.chunks()[self.place_of(name).unwrap_or(0)..];
         let resources = chunks.iter().flat_map(|chunk| chunk.resources().iter());
         let resources = resources.filter(|r| !r.is_pending());
@@ -314,16 +328,6 @@ impl ResourceSet {
     /// All resources and errors, sorted by name.
     pub fn entries(&self) -> impl Iterator<Item = &Resource> + Clone {
         self.all().filter(|r| !r.is_pending())
-    }
-
-    /// Whether a resource of this set refers to `name` of type `target`. Each chunk stores its references, so only
-    /// changed chunks are read again.
-    #[doc(hidden)]
-    pub fn refers_to(&self, references: &dyn References, target: &TypeUrl, name: &str) -> bool {
-        self.0
-            .chunks
-            .iter()
-            .any(|c| c.refers_to(references, target, name))
     }
 
     /// Whether a resource of this set [may choose a cluster](crate::Facts::may_choose_cluster) at run time. Each chunk stores

@@ -58,6 +58,7 @@ impl ResourceSet {
     #[doc(hidden)]
     pub fn release_encodings(&self, successor: &Self) {
         self.memo().clear();
+        self.0.referenced.release();
         let (mut old, mut new) = (self.chunks(), successor.chunks());
         loop {
             let shared = old
