@@ -8,7 +8,7 @@ use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_engine::{DeltaRequest, Variant};
 
-use crate::{Client, Collection, Stream, Wants};
+use crate::{Client, Collection, Gateway, Layout, Stream, Wants};
 
 const SIZES: [u32; 2] = [1_000, 10_000];
 
@@ -111,4 +111,23 @@ fn the_published_set_does_not_retain_claims_of_former_clients() {
     let info = allocation_counter::measure(|| claim_unknown(&collection, 20_000));
     let retained = info.bytes_current;
     assert!(retained < 64 * KIB as i64, "{retained} bytes");
+}
+
+/// The route with `cluster_header` makes each move store all kinds of comparisons.
+#[test]
+fn the_memory_of_a_gateway_stays_level_over_2000_moves() {
+    const MOVES: i64 = 2000;
+    let mut gateway = Gateway::new(Layout::HostsAndHeader, 2);
+    let mut run = |moves| {
+        for _ in 0..moves {
+            gateway.publish(|services| services[0].backend += 1);
+            gateway.run_first(Gateway::WHOLE_TRANSITION);
+            gateway.run_further();
+        }
+    };
+    // The first moves fill the history of the cache.
+    run(100);
+    let grown = allocation_counter::measure(|| run(MOVES)).bytes_current;
+    assert!(gateway.is_up_to_date());
+    assert!(grown < MOVES, "the moves have kept {grown} bytes");
 }

@@ -32,6 +32,12 @@ impl Socket {
         }
     }
 
+    /// The IP address, unless it is unknown or a wildcard. Sockets with two different ones do not collide.
+    pub(super) fn specific_ip(&self) -> Option<IpAddr> {
+        let (ip, _) = self.ip?;
+        ip.filter(|ip| !ip.is_unspecified())
+    }
+
     /// Whether a connection can reach either socket, depending on which ones exist.
     pub(super) fn collides(&self, other: &Self) -> bool {
         let (Some((a, protocol)), Some((b, other_protocol))) = (self.ip, other.ip) else {

@@ -7,12 +7,11 @@
 //! The comparison follows the table of [`schema`] through both versions, and skips the parts with equal bytes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use portolan_core::internal::Segment;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Facts, Name, References, Resource, TypeUrl};
+use portolan_core::{Diff, Facts, Name, References, Resource, TypeUrl};
 
 use crate::schema::{self, CHAIN_NAME, DOMAINS, Field, Holds, Message};
 use crate::shares::{Shares, is_idle};
@@ -61,7 +60,8 @@ impl Shift {
             return None;
         }
         let losing = old.larger_than(new);
-        let has_other_cluster = gaining.iter().any(|cluster| !losing.contains(cluster));
+        let has_other_cluster =
+            !BTreeSet::from_iter(&gaining).is_subset(&BTreeSet::from_iter(&losing));
         Some(Self {
             is_move: message.forwards() && has_other_cluster,
             gaining,
@@ -96,25 +96,29 @@ impl Moves {
         }
     }
 
-    /// Whether the new version has the bytes of the old one, with further ones in one place. That rules out a shift at a fraction of
-    /// the cost of a comparison, and is the usual form of a new virtual host or filter chain.
+    /// Like [`between`](Self::between), for a resource that `diff` changes. Callers with the same difference share the result.
+    ///
+    /// The result depends on the reader only through the facts that both resources store.
     #[must_use]
-    pub fn only_inserts(old: &Resource, new: &Resource) -> bool {
-        const BLOCK: usize = 256;
-        // A replaced route configuration exists only as segments, which `body` would join again for each stream.
-        if let Some(old) = old.segments()
-            && let Some(new) = new.segments()
-        {
-            return only_inserts_segments(&old, &new);
+    pub fn shared(
+        diff: &Diff,
+        old: &Resource,
+        new: &Resource,
+        references: &dyn References,
+    ) -> Arc<Self> {
+        let compare = || Arc::new(Self::between(old, new, references));
+        let upserts = diff.upserts();
+        let Ok(position) = upserts.binary_search_by(|upsert| upsert.name().cmp(new.name())) else {
+            return compare();
+        };
+        let versions = [old.identity(), new.identity()];
+        let by_upsert = diff.stored((), || vec![OnceLock::new(); upserts.len()]);
+        let (compared, moves) = by_upsert[position].get_or_init(|| (versions, compare()));
+        if *compared != versions {
+            // The old set of a reconnected client can have a pending entry, for which each stream guesses its own version.
+            return compare();
         }
-        let old = old.body();
-        let new = new.body();
-        let blocks = old.chunks_exact(BLOCK).zip(new.chunks_exact(BLOCK));
-        let mut equal = BLOCK * blocks.take_while(|(old, new)| old == new).count();
-        while equal < old.len() && old.get(equal) == new.get(equal) {
-            equal += 1;
-        }
-        new[equal..].ends_with(&old[equal..])
+        Arc::clone(moves)
     }
 
     fn compare(
@@ -297,15 +301,6 @@ impl Moves {
         }
         Ok(true)
     }
-}
-
-/// Equal segments are shared, so their addresses suffice.
-fn only_inserts_segments(old: &[Arc<Segment>], new: &[Arc<Segment>]) -> bool {
-    let is_same = |(old, new): &(&Arc<Segment>, &Arc<Segment>)| Arc::ptr_eq(old, new);
-    let from_start = old.iter().zip(new);
-    let from_end = old.iter().rev().zip(new.iter().rev());
-    let kept = from_start.take_while(is_same).count() + from_end.take_while(is_same).count();
-    new.len() >= old.len() && kept >= old.len()
 }
 
 /// The fields of one message.

@@ -8,7 +8,7 @@ use portolan_core::{Name, Snapshot, SourceId, TypeUrl};
 /// The state of a stream for finding references through a new `ConfigSource`.
 #[derive(Debug, Default)]
 pub(crate) struct ConfigSourceResends {
-    /// Resources that follow the endpoints of a cluster.
+    /// Resources that follow the endpoints of a cluster, sorted by type, name and source.
     pub(crate) waiting: Vec<ConfigSourceResend>,
     /// The types of first responses whose references were not read yet. Many clients never request a type that needs them.
     pub(crate) unread: Vec<TypeUrl>,
@@ -28,8 +28,17 @@ pub(crate) struct ConfigSourceResend {
     pub(crate) endpoints: BTreeSet<Name>,
 }
 
-impl ConfigSourceResend {
-    pub(crate) fn is_of(&self, type_url: &TypeUrl, name: &Name, source: SourceId) -> bool {
-        self.source == source && self.name == *name && self.type_url == *type_url
+impl ConfigSourceResends {
+    /// The position of a waiting resource, or else the one at which it belongs.
+    pub(crate) fn position(
+        &self,
+        type_url: &TypeUrl,
+        name: &Name,
+        source: SourceId,
+    ) -> Result<usize, usize> {
+        self.waiting
+            .binary_search_by_key(&(type_url, name, source), |resend| {
+                (&resend.type_url, &resend.name, resend.source)
+            })
     }
 }

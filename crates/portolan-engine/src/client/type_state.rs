@@ -214,6 +214,11 @@ impl ClientState for TypeState {
         responses.flat_map(ResponseNames::names).collect()
     }
 
+    fn count_awaited(&self, name: &Name) -> usize {
+        let responses = self.in_flight.awaited();
+        responses.filter(|names| names.contains(name)).count()
+    }
+
     fn is_unlisted(&self, name: &Name) -> bool {
         self.subscription.variant() == Variant::Delta && self.nacked.batches.contains(name)
     }

@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 
 use portolan_core::{Name, Reference, Resource, Selection, SourceId, TypeUrl};
 
@@ -103,10 +104,12 @@ impl Client {
         let mut previous = None;
         for parent in parents {
             let references = parent.facts(config.references()).references();
-            let awaited = references.iter();
-            let awaited =
-                awaited.filter(|r| Some(r.target()) == endpoints && !r.is_on_own_stream());
-            for reference in references {
+            let awaited = LazyCell::new(|| {
+                let is_awaited =
+                    |to: &&Reference| Some(to.target()) == endpoints && !to.is_on_own_stream();
+                Vec::from_iter(references.iter().filter(is_awaited).map(Reference::name))
+            });
+            for reference in self.possibly_unfetched(at, parent) {
                 // Most references have the same type as the previous one.
                 let target = reference.target();
                 let same = previous.filter(|(url, _)| *url == target);
@@ -122,7 +125,7 @@ impl Client {
                     if is_new { Some(BTreeSet::new()) } else { None }
                 });
                 if let Some(endpoints) = resend {
-                    endpoints.extend(awaited.clone().map(Reference::name));
+                    endpoints.extend(awaited.iter().copied());
                 }
             }
         }
@@ -141,6 +144,26 @@ impl Client {
         new.collect()
     }
 
+    /// The references of a resource, without some of those that the client [has fetched](Self::has_fetched) for its previous version.
+    fn possibly_unfetched<'a>(&self, at: usize, parent: &'a Resource) -> &'a [Reference] {
+        let reader = self.stream.config.references();
+        let references = parent.facts(reader).references();
+        // Endpoints have no reference and most clusters have one, which is not worth the lookups.
+        if references.len() > 1
+            && self.config_source_resends.waiting.is_empty()
+            && let Some(former) = self.in_last_turn(at, parent)
+            && self.is_applied(former)
+        {
+            return between_equal_ends(references, former.facts(reader).references());
+        }
+        references
+    }
+
+    fn in_last_turn(&self, at: usize, parent: &Resource) -> Option<&Resource> {
+        let last_turn = self.config_source_resends.last_turn.as_ref()?;
+        last_turn.set(self.types[at].url())?.get(parent.name())
+    }
+
     /// Whether the client has fetched the name through the same source before, for a resource that it has. After a reconnect
     /// this is unknown until the first turn ends.
     fn has_fetched(
@@ -156,23 +179,27 @@ impl Client {
         let references = self.stream.config.references();
         let target = reference.target();
         let name = reference.name();
-        let mut waiting = self.config_source_resends.waiting.iter();
-        if waiting.any(|resend| resend.is_of(target, name, source)) {
+        if self
+            .config_source_resends
+            .position(target, name, source)
+            .is_ok()
+        {
             return false;
         }
-        let former = last_turn.set(self.types[at].url());
-        let former = former.and_then(|set| set.get(parent.name()));
-        let is_same =
-            |r: &Reference| r.source() == Some(source) && r.name() == name && r.target() == target;
-        // Mostly a resource changes and its references do not.
-        let by_itself = former.is_some_and(|former| {
-            let mut before = former.facts(references).references().iter();
-            self.is_applied(former) && before.any(is_same)
-        });
-        by_itself || {
-            let mut others = last_turn.referrers_through(references, target, name, source);
-            others.any(|other| self.is_applied(other.resource()))
+        if let Some(former) = self.in_last_turn(at, parent) {
+            let mut before = former.facts(references).references_named(target, name);
+            if before.any(|old| old.source() == Some(source)) && self.is_applied(former) {
+                return true;
+            }
+            // After a delay of the resource, only this stream has the snapshot, and would index all references of the resource.
+            // Streams share the sets, which suffice to show that a name is new.
+            let mut sets = last_turn.sets();
+            if !sets.any(|(_, set)| set.refers_to(references, target, name)) {
+                return false;
+            }
         }
+        let mut others = last_turn.referrers_through(references, target, name, source);
+        others.any(|other| self.is_applied(other.resource()))
     }
 
     /// Whether the client was sent the resource and did not NACK it.
@@ -192,6 +219,9 @@ impl Client {
     ) {
         if !self.config_source_resends.waiting.is_empty() && self.is_endpoints(at) {
             let is_due = |resend: &ConfigSourceResend| {
+                if resend.endpoints.len() < sent.len() {
+                    return resend.endpoints.iter().any(|name| sent.get(name).is_some());
+                }
                 let mut sent = sent.iter();
                 sent.any(|resource| resend.endpoints.contains(resource.name()))
             };
@@ -201,18 +231,15 @@ impl Client {
             due.into_iter().for_each(|due| self.resend_source(at, due));
         }
         for resend in resends {
-            let mut waiting = self.config_source_resends.waiting.iter_mut();
-            let same = waiting
-                .find(|other| other.is_of(&resend.type_url, &resend.name, resend.source))
-                .filter(|_| !resend.endpoints.is_empty());
-            if let Some(waiting) = same {
-                waiting.endpoints.extend(resend.endpoints);
-            } else if resend.endpoints.is_empty()
-                || self.config_source_resends.waiting.len() >= MAX_WAITING
-            {
+            if resend.endpoints.is_empty() {
                 self.resend_source(at, resend);
-            } else {
-                self.config_source_resends.waiting.push(resend);
+                continue;
+            }
+            let state = &mut self.config_source_resends;
+            match state.position(&resend.type_url, &resend.name, resend.source) {
+                Ok(position) => state.waiting[position].endpoints.extend(resend.endpoints),
+                Err(_) if state.waiting.len() >= MAX_WAITING => self.resend_source(at, resend),
+                Err(position) => state.waiting.insert(position, resend),
             }
         }
     }
@@ -235,5 +262,45 @@ impl Client {
         self.types[child].resend(&name);
         // The turn may have passed the child already.
         self.needs_turn |= child <= at && !self.types[child].replies.is_empty();
+    }
+}
+
+/// The part of `new` without the start and the end that `old` has too. Two versions usually differ in one place.
+fn between_equal_ends<'a>(new: &'a [Reference], old: &[Reference]) -> &'a [Reference] {
+    if core::ptr::eq(new, old) {
+        return &[];
+    }
+    let is_same = |(new, old): &(&Reference, &Reference)| {
+        // Long lists share their texts.
+        let has_same_name =
+            core::ptr::eq(new.name().as_str(), old.name().as_str()) || new.name() == old.name();
+        has_same_name && new.target() == old.target() && new.source() == old.source()
+    };
+    let rest = &new[new.iter().zip(old).take_while(is_same).count()..];
+    let from_end = rest.iter().rev().zip(old.iter().rev());
+    &rest[..rest.len() - from_end.take_while(is_same).count()]
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::well_known::{EXTENSION_CONFIG, SECRET};
+
+    use super::*;
+
+    #[test]
+    fn skipping_the_equal_ends_misses_no_new_name_type_or_source() {
+        for seed in 0..1000 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let [old, new] = [rng.u8(..5), rng.u8(..5)].map(|len| {
+                Vec::from_iter((0..len).map(|_| {
+                    let url = if rng.bool() { SECRET } else { EXTENSION_CONFIG };
+                    let name = if rng.bool() { "a" } else { "b" };
+                    Reference::new(url, name, "").with_source(SourceId::of(&[rng.u8(..2)]))
+                }))
+            });
+            let is_new = |reference: &&Reference| !old.contains(reference);
+            let found = between_equal_ends(&new, &old).iter().filter(is_new);
+            assert!(found.eq(new.iter().filter(is_new)), "seed {seed}");
+        }
     }
 }

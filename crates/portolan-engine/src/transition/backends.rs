@@ -90,12 +90,13 @@ impl ReplacedBackends {
             return;
         }
         let index = UnitIndex::new(units);
-        let users_of_any = index.units_with(&pieces.differences_for_any_cluster());
+        let mut users_of_any = index.units_with(&pieces.differences_for_any_cluster());
 
         for (backend, reason) in &self.all {
             let old_users = pieces.old_users([backend.clone()]);
             let mut users = index.units_with(&old_users);
-            users.extend(&users_of_any);
+            // These units differ for each backend, so the first one marks them all.
+            users.append(&mut users_of_any);
             // This search is expensive, so it runs only if a user needs it.
             let mut differing = None;
             for position in users {

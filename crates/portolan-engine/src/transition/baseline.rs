@@ -193,7 +193,8 @@ impl Earlier {
         let changes = self.changes_of_referrers(cx);
         let old = snapshot_before(cx, changes.iter().chain(&endpoints))
             .with_sets([(clusters.url().clone(), old_clusters.clone())]);
-        let pieces = Pieces::new(&old, cx.target, cx.config.references());
+        let reader = cx.config.shared_references();
+        let pieces = Pieces::shared(&old, cx.target, &reader);
         let mut units = divide(cx, &pieces, &changes, Knowledge::Complete, false);
         replaced.mark(cx, &pieces, &old, Affected::Differing, &mut units);
 

@@ -1,10 +1,12 @@
 //! Compares the last permitted snapshot with the published one, type by type.
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_core::{Diff, Name, NewReference, ResourceSet, ResourceType, Snapshot, TypeUrl};
+use portolan_core::{
+    Diff, Name, NewReference, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl,
+};
+use portolan_references::Moves;
 
 use super::client_state::ClientState;
 use super::context::Context;
@@ -119,23 +121,9 @@ impl<'a> TypeChange<'a> {
         self.to.keeping(&self.from, names)
     }
 
-    /// The clusters to which the previous version of a resource refers, directly or through aggregate clusters.
-    pub(super) fn previous_clusters(
-        &self,
-        cx: &Context<'_>,
-        clusters: &TypeChange<'_>,
-        name: &Name,
-    ) -> BTreeSet<Name> {
-        let mut found = BTreeSet::new();
-        let mut unvisited = Vec::from_iter(self.from.get(name));
-        while let Some(resource) = unvisited.pop() {
-            for cluster in cx.facts(resource).references_to(clusters.url()) {
-                if found.insert(cluster.clone()) {
-                    unvisited.extend(clusters.from.get(cluster));
-                }
-            }
-        }
-        found
+    /// The comparison of two versions of a changed resource, which streams share.
+    pub(super) fn moves(&self, cx: &Context<'_>, old: &Resource, new: &Resource) -> Arc<Moves> {
+        Moves::shared(&self.diff, old, new, cx.config.references())
     }
 }
 

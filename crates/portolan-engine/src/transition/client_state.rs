@@ -23,6 +23,9 @@ pub(crate) trait ClientState {
     /// The names in the responses with neither an ACK nor a NACK.
     fn awaited(&self) -> Vec<&Name>;
 
+    /// The number of these responses that contain a name.
+    fn count_awaited(&self, name: &Name) -> usize;
+
     /// Whether a delta client may have the resource from a NACKed response. It does not list such a one when it reconnects.
     fn is_unlisted(&self, _: &Name) -> bool {
         false

@@ -21,6 +21,7 @@ use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
 use super::known_clusters::KnownClusters;
 use super::plan::{Plan, RemovalDetails};
+use super::used_clusters::{KeptOfType, used_removed_clusters};
 use crate::{RemovalDelay, RemovalDelayEnd};
 
 /// How often a removed cluster is re-sent. The client NACKs it again if the response also has a new invalid cluster.
@@ -260,7 +261,7 @@ enum Visit {
 /// The referrers that the client keeps although the publication changes or removes them.
 #[derive(Debug)]
 pub(super) struct KeptReferrers<'a> {
-    /// The clusters to which they refer.
+    /// The removed clusters to which they refer.
     clusters: BTreeSet<Name>,
     /// The references of one of them are unknown.
     has_unknown_references: bool,
@@ -287,19 +288,18 @@ impl<'a> KeptReferrers<'a> {
         }
     }
 
-    /// Adds the previous version of a referrer.
+    /// Adds the previous versions of these referrers.
     pub(super) fn add(
         &mut self,
         cx: &Context<'_>,
         clusters: &TypeChange<'_>,
-        change: &TypeChange<'_>,
-        name: &Name,
+        kept: &[KeptOfType<'_>],
     ) {
-        if change.from.is_pending(name) {
-            self.has_unknown_references = true;
+        for KeptOfType { change, names } in kept {
+            self.has_unknown_references |= names.iter().any(|name| change.from.is_pending(name));
         }
         self.clusters
-            .extend(change.previous_clusters(cx, clusters, name));
+            .append(&mut used_removed_clusters(cx, clusters, kept));
     }
 
     fn may_refer_to(&self, cluster: &Name) -> bool {

@@ -4,7 +4,7 @@
 //! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long. So `old` remains permitted, with
 //! its virtual hosts and clusters, until Envoy unsubscribes or the time limit ends.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -15,7 +15,7 @@ use super::client_state::{ClientState, Status};
 use super::clocks::{PreviousStream, RemovalClock};
 use super::context::Context;
 use super::plan::{Key, Plan};
-use super::preconditions::matches_name;
+use super::preconditions::patterns_of;
 use super::times::SafeTimes;
 use crate::{RemovalDelay, RemovalDelayEnd};
 
@@ -73,19 +73,27 @@ impl DrainingRoutes {
         change: &TypeChange<'_>,
         permitted: &Snapshot,
     ) -> Vec<Name> {
-        let mut prefixes = Vec::new();
+        if !change.has_removals() {
+            return Vec::new();
+        }
+        let mut prefixes = BTreeSet::new();
         for (url, routes) in &self.routes {
             let Some(set) = permitted.set(url) else {
                 continue;
             };
             for route in routes.keys().filter_map(|name| set.get(name)) {
-                let references = cx.facts(route).references().iter();
-                prefixes.extend(references.filter(|reference| reference.target() == change.url()));
+                prefixes.extend(cx.facts(route).references_to(change.url()));
             }
+        }
+        if prefixes.is_empty() {
+            return Vec::new();
         }
         let mut hosts = Vec::new();
         for name in change.diff.removals() {
-            if prefixes.iter().any(|prefix| matches_name(prefix, name)) {
+            if patterns_of(name)
+                .iter()
+                .any(|pattern| prefixes.contains(pattern))
+            {
                 hosts.push(name.clone());
             }
         }

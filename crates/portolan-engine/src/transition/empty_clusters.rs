@@ -83,20 +83,23 @@ pub(super) fn is_failing(cx: &Context<'_>, cluster: &Resource) -> bool {
     false
 }
 
-/// Whether the change of a referrer takes requests from a working backend to this cluster.
-pub(super) fn leaves_working_backend(
+/// The clusters to which the change of a referrer takes requests from a working backend.
+pub(super) fn gaining_from_working(
     cx: &Context<'_>,
     clusters: &TypeChange<'_>,
     moves: &Moves,
-    cluster: &Name,
-) -> bool {
+) -> BTreeSet<Name> {
+    let mut gaining = BTreeSet::new();
     for shift in &moves.shifts {
-        let mut losing = shift.losing.iter();
-        if shift.gaining.contains(cluster) && losing.any(|name| is_working(cx, clusters, name)) {
-            return true;
+        if shift
+            .losing
+            .iter()
+            .any(|name| is_working(cx, clusters, name))
+        {
+            gaining.extend(shift.gaining.iter().cloned());
         }
     }
-    false
+    gaining
 }
 
 /// Whether a cluster serves requests during a wait. A removed one does, because its removal is delayed too.

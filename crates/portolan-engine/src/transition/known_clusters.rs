@@ -157,9 +157,7 @@ impl KnownClusters {
             return false;
         }
         // An earlier version in another unanswered response can be active.
-        let awaited = clusters.awaited();
-        let responses = awaited.iter().filter(|awaited| **awaited == name).count();
-        responses == 1 && clusters.has_version(cluster)
+        clusters.count_awaited(name) == 1 && clusters.has_version(cluster)
     }
 
     /// Starts a plan. `expects_clusters` is set if the client has resumed other types, and will request clusters.
@@ -282,9 +280,7 @@ fn is_received(clusters: &dyn ClientState, name: &Name, read: Option<Nonce>) -> 
         return true;
     }
     // One of the later responses may have the cluster.
-    let awaited = clusters.awaited();
-    let responses = awaited.iter().filter(|awaited| **awaited == name).count();
-    responses == 1 && clusters.status(name, received) == Status::InFlight
+    clusters.count_awaited(name) == 1 && clusters.status(name, received) == Status::InFlight
 }
 
 fn has_same(clusters: &ResourceSet, cluster: &Resource) -> bool {

@@ -1,8 +1,9 @@
 //! Determines which resources a stream may send during the transition from one publication to the next.
 //!
 //! The [`Planner`] reads the client only through [`ClientState`], and does not change it. Data that depends only on two
-//! publications is cached in their values and shared by all streams: their differences, the new references, and
-//! intermediate sets such as the union of their clusters.
+//! publications is cached in their values and shared by all streams: their differences, the new references, the comparisons
+//! of changed resources, and intermediate sets such as the union of their clusters. Each request during a transition starts a plan. So a plan
+//! starts from the changed names, and must not scan a set or the references of a resource. `cargo xtask growth` checks that.
 //!
 //! A *referrer* is a resource of a type that may refer to clusters, such as a listener or a route configuration. A *backend* is
 //! a cluster or a load assignment. A *turn* is one pass of the session over the types of its stream. An *override* ends all delays,
@@ -41,7 +42,7 @@
 //! | May a unit wait? | `preconditions`, `backends`, `baseline`, `size` |
 //! | For which clusters? | `new_clusters`, `warming`, `empty_clusters` |
 //! | For how long? | `evidence`, `known_clusters`, `delayed_updates`, `waits`, `times`; the events: `update_reports` |
-//! | How long does a removed resource remain? | `removals`, and below it `delayed_removals`, `former_users`, `draining_routes` |
+//! | How long does a removed resource remain? | `removals`, and below it `delayed_removals`, `used_clusters`, `former_users`, `draining_routes` |
 //! | Which resources does a reconnecting client have? | `claim`, `resume`, `resumed_resources`, `acked_sets`, `other_replica` |
 //! | Which state does it keep from its previous stream? | `clocks` |
 //! | When does it get clusters? | `cluster_stream`, `routes_first` |
@@ -96,6 +97,7 @@ mod tests;
 mod times;
 mod units;
 mod update_reports;
+mod used_clusters;
 mod waits;
 mod warming;
 

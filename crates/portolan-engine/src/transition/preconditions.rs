@@ -11,8 +11,10 @@
 //!
 //! It waits only briefly if requests already fail or wait under its old version.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 
 use portolan_core::{Name, NewReference, Reference, Resource, Snapshot};
 use portolan_references::is_idle;
@@ -44,14 +46,16 @@ impl Preconditions<'_> {
             self.find_moves_from_failing_clusters(change, &mut short_wait_causes);
             find_waiting_requests(change, &mut short_wait_causes);
         }
+        let mut first_causes = BTreeMap::new();
+        for (position, (key, _)) in short_wait_causes.iter().enumerate() {
+            first_causes.entry(key).or_insert(position);
+        }
         for unit in units {
             if let Some(name) = self.on_other_stream(unit) {
                 unit.obstacle = Some(Obstacle::by(StepAsideReason::OtherStream, &name));
             }
-            if let Some((_, why)) = short_wait_causes
-                .iter()
-                .find(|(key, _)| unit.has_member(key))
-            {
+            if let Some(first) = unit.keys().filter_map(|key| first_causes.get(key)).min() {
+                let (_, why) = &short_wait_causes[*first];
                 unit.short_wait_cause = Some(why.clone());
             }
         }
@@ -62,11 +66,31 @@ impl Preconditions<'_> {
         if let Some(listener) = self.listener_on_other_stream(unit) {
             return Some(listener.clone());
         }
-        let mut unvisited = Vec::from_iter(
+        let old_versions = Vec::from_iter(
             unit.resources
                 .iter()
                 .filter_map(|key| self.old_version(key)),
         );
+        if self.spans_reconnect {
+            // The client reports only the versions of this stream, so any resource of another one may have changed.
+            return self.any_on_other_stream(unit, old_versions);
+        }
+        let changed = LazyCell::new(|| patterns_of_members(unit));
+        for resource in old_versions.iter().rev() {
+            for reference in self.cx.facts(resource).unusual_references() {
+                if reference.is_on_own_stream()
+                    && self.leads_to_referrer(reference)
+                    && changed.contains(&(reference.target().clone(), reference.name().clone()))
+                {
+                    return Some(reference.name().clone());
+                }
+            }
+        }
+        None
+    }
+
+    /// A referrer on another stream, anywhere below these old versions of a unit's resources.
+    fn any_on_other_stream(&self, unit: &Unit, mut unvisited: Vec<Resource>) -> Option<Name> {
         // The visited resources outside of the unit.
         let mut seen = BTreeSet::new();
         while let Some(resource) = unvisited.pop() {
@@ -74,31 +98,19 @@ impl Preconditions<'_> {
                 if !self.leads_to_referrer(reference) {
                     continue;
                 }
-                if reference.is_on_own_stream() && self.may_have_changed(unit, reference) {
+                if reference.is_on_own_stream() {
                     return Some(reference.name().clone());
                 }
                 // The unit contains the path to each known change, but not to the unknown ones.
-                if self.spans_reconnect {
-                    for used in self.old_targets(reference) {
-                        let key = (used.type_url().clone(), used.name().clone());
-                        if unit.resources.binary_search(&key).is_err() && seen.insert(key) {
-                            unvisited.push(used);
-                        }
+                for used in self.old_targets(reference) {
+                    let key = (used.type_url().clone(), used.name().clone());
+                    if unit.resources.binary_search(&key).is_err() && seen.insert(key) {
+                        unvisited.push(used);
                     }
                 }
             }
         }
         None
-    }
-
-    /// Whether the target of a reference may change together with the unit.
-    fn may_have_changed(&self, unit: &Unit, reference: &Reference) -> bool {
-        if self.spans_reconnect {
-            // The client reports only the versions of this stream, so any resource of another one may have changed.
-            return true;
-        }
-        unit.keys()
-            .any(|(url, name)| url == reference.target() && matches_name(reference, name))
     }
 
     /// No reference shows the stream of listeners. A client that has the routes but no listeners here gets them elsewhere.
@@ -174,11 +186,10 @@ fn had_requests(cx: &Context<'_>, change: &TypeChange<'_>, dropped: &NewReferenc
     let Some(old) = change.from.get(dropped.referrer()) else {
         return false;
     };
-    cx.facts(old).references().iter().any(|reference| {
-        reference.target() == dropped.target()
-            && reference.name() == dropped.name()
-            && !is_idle(reference)
-    })
+    let mut references = cx
+        .facts(old)
+        .references_named(dropped.target(), dropped.name());
+    references.any(|reference| !is_idle(reference))
 }
 
 /// Finds the on-demand resources whose lookup has just ended. The request that caused the lookup waits until they are sent.
@@ -195,11 +206,22 @@ fn find_waiting_requests(change: &TypeChange<'_>, found: &mut Vec<(Key, Obstacle
     }
 }
 
-/// Whether a reference includes the resource with this name: by that name, `*`, a glob collection, or a prefix that ends in `/`.
-pub(super) fn matches_name(reference: &Reference, name: &Name) -> bool {
-    let pattern = reference.name();
-    pattern == name
-        || pattern.as_str() == "*"
-        || (pattern.ends_with('/') && name.starts_with(pattern.as_str()))
-        || name.glob().as_ref() == Some(pattern)
+fn patterns_of_members(unit: &Unit) -> BTreeSet<Key> {
+    let mut patterns = BTreeSet::new();
+    for (url, name) in unit.keys() {
+        for pattern in patterns_of(name) {
+            patterns.insert((url.clone(), pattern));
+        }
+    }
+    patterns
+}
+
+/// The names by which a reference includes a resource: its own, `*`, its glob collection, and each prefix that ends in `/`.
+pub(super) fn patterns_of(name: &Name) -> Vec<Name> {
+    let mut patterns = vec![name.clone(), "*".into()];
+    patterns.extend(name.glob());
+    for (slash, _) in name.match_indices('/') {
+        patterns.push(name[..=slash].into());
+    }
+    patterns
 }

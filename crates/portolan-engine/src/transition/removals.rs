@@ -21,6 +21,7 @@ use super::known_clusters::KnownClusters;
 use super::plan::{Key, Plan};
 use super::resume::Resume;
 use super::times::{SafeTimes, earliest};
+use super::used_clusters::KeptOfType;
 use super::waits::Waits;
 use crate::RemovalDelayEnd;
 
@@ -103,29 +104,29 @@ impl Removals {
         let is_resuming = inputs.resume.is_running(cx.now);
         self.former_users.review(cx, false);
 
-        let has_delayed_unit = !inputs.waits.is_empty();
-        let mut kept_referrers =
-            KeptReferrers::new(has_delayed_unit, is_resuming, inputs.resume.clusters());
-        let mut keeps_referrer = false;
+        let mut kept = Vec::new();
         for change in &changes.referrers {
-            let kept = self.kept_names(cx, change, inputs, plan);
-            self.permit_referrers(cx, change, &kept, plan);
-            if !kept.is_empty() {
-                keeps_referrer = true;
+            let names = self.kept_names(cx, change, inputs, plan);
+            self.permit_referrers(cx, change, &names, plan);
+            if !names.is_empty() {
+                kept.push(KeptOfType { change, names });
             }
-            // The rest only concerns removed clusters.
             if clusters.has_removals() {
                 resend_rest_of_nacked(change, plan);
-                for name in &kept {
-                    kept_referrers.add(cx, clusters, change, name);
-                }
             }
         }
+        let keeps_referrer = !kept.is_empty();
         if clusters.client.is_none() {
             // The stream cannot remove a cluster before the client has requested the type.
             return keeps_referrer;
         }
 
+        let has_delayed_unit = !inputs.waits.is_empty();
+        let mut kept_referrers =
+            KeptReferrers::new(has_delayed_unit, is_resuming, inputs.resume.clusters());
+        if clusters.has_removals() {
+            kept_referrers.add(cx, clusters, &kept);
+        }
         let past = ClientPast {
             known_clusters: inputs.known_clusters,
             previous_stream: inputs.previous_stream,

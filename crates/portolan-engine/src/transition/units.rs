@@ -255,7 +255,7 @@ fn adds_listener(cx: &Context<'_>, changes: &[TypeChange<'_>], pieces: &[Piece])
         return false;
     };
     let mut added = Vec::new();
-    let mut removed = Vec::new();
+    let mut removed = BTreeSet::new();
     for piece in pieces {
         if piece.type_url != *listeners.url() {
             continue;
@@ -266,7 +266,7 @@ fn adds_listener(cx: &Context<'_>, changes: &[TypeChange<'_>], pieces: &[Piece])
             (None, Some(new)) if !is_internal_listener(cx, changes, piece) => {
                 added.push(cx.addresses(new))
             }
-            (Some(old), None) => removed.push(cx.addresses(old)),
+            (Some(old), None) => _ = removed.insert(cx.addresses(old)),
             _ => {}
         }
     }

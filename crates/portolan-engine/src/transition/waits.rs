@@ -186,8 +186,16 @@ impl Wait {
             is_restored: false,
             clusters: BTreeMap::new(),
         };
+        let is_in_last_plan = unit.keys().any(|key| last_plan.contains(key));
         wait.take_over(cx, unit, clusters, last_plan, Origin::LastPlan);
+        let since = wait.since;
+        let unproven_since = wait.unproven_since;
         wait.take_over(cx, unit, clusters, previous_stream, Origin::PreviousStream);
+        if is_in_last_plan {
+            // The start in the last plan is newer than that of the previous stream: a repair may have reset it.
+            wait.since = since;
+            wait.unproven_since = unproven_since;
+        }
         wait
     }
 
@@ -204,21 +212,17 @@ impl Wait {
             return;
         }
         let is_changed_again = waits.has_gained_member(cx, unit);
-        // If the last plan had this unit, its start is newer than that of the previous stream: a repair may have reset it.
-        let takes_start = self.clusters.is_empty();
         for position in positions {
             let earlier = &waits.units[position];
             if origin == Origin::PreviousStream && earlier.is_obsolete(cx, clusters) {
                 continue;
             }
-            if takes_start {
-                self.since = self.since.min(earlier.since);
-                self.unproven_since = earliest(self.unproven_since, earlier.unproven_since);
-            }
+            self.since = self.since.min(earlier.since);
+            self.unproven_since = earliest(self.unproven_since, earlier.unproven_since);
             if origin == Origin::PreviousStream || earlier.is_restored {
                 self.is_restored = true;
             }
-            for (name, earlier_clock) in &earlier.clusters {
+            for (name, earlier_clock) in earlier.clocks_of(clusters) {
                 let clock = self.clusters.entry(name.clone()).or_insert(*earlier_clock);
                 clock.short_since = earliest(clock.short_since, earlier_clock.short_since);
                 if is_changed_again {
@@ -236,8 +240,25 @@ impl Wait {
         if !cx.has_passed(self.since, cx.times.max_update_delay()) {
             return false;
         }
-        let mut still_needed = self.clusters.keys().filter_map(|name| clusters.get(name));
-        still_needed.all(NewCluster::is_active)
+        let still_needed = self.clocks_of(clusters);
+        still_needed
+            .iter()
+            .all(|(name, _)| clusters[*name].is_active())
+    }
+
+    /// The clocks that this wait has for some of the `clusters`. One wait can split into thousands of units after a reconnect, and
+    /// thousands can join, so the search starts from the smaller side.
+    fn clocks_of(&self, clusters: &BTreeMap<Name, NewCluster>) -> Vec<(&Name, &ClusterClock)> {
+        if clusters.len() < self.clusters.len() {
+            let names = clusters.keys();
+            return names
+                .filter_map(|name| self.clusters.get_key_value(name))
+                .collect();
+        }
+        let clocks = self.clusters.iter();
+        clocks
+            .filter(|(name, _)| clusters.contains_key(*name))
+            .collect()
     }
 
     /// Returns until when the unit waits for each of its new `clusters` that is not active. The `ack_blockers` are clusters that may
@@ -273,7 +294,6 @@ impl Wait {
         unit: &Unit,
         clusters: &BTreeMap<Name, NewCluster>,
     ) {
-        self.clusters.retain(|name, _| clusters.contains_key(name));
         // After a NACK, a unit keeps its old version without a limit. But a guessed unit may contain changes that do not need the
         // cluster, and an added listener has no old version.
         let nack_stops_clock = !unit.is_guessed && !unit.adds_listener;

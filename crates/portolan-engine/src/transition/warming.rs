@@ -361,18 +361,25 @@ fn has_one_user(cx: &Context<'_>, assignment: &Name) -> bool {
     let Some(published) = cx.published_clusters() else {
         return false;
     };
-    if cx.referrers_of(cx.endpoint_type, assignment).count() != 1 {
+    if cx
+        .referrers_of(cx.endpoint_type, assignment)
+        .take(2)
+        .count()
+        != 1
+    {
         return false;
     }
     // The client also has the clusters whose removal is delayed.
-    for removed in published.diff_from(sent).removals() {
-        let Some(cluster) = sent.get(removed) else {
-            continue;
-        };
-        let mut assignments = cx.facts(cluster).references_to(cx.endpoint_type);
-        if assignments.any(|name| name == assignment) {
-            return false;
+    let diff = published.diff_from(sent);
+    let of_removed = diff.stored(cx.endpoint_type.clone(), || {
+        let mut names = BTreeSet::new();
+        for cluster in diff.removals().iter().filter_map(|name| sent.get(name)) {
+            names.extend(cx.facts(cluster).references_to(cx.endpoint_type).cloned());
         }
-    }
-    true
+        AssignmentsOfRemoved(names)
+    });
+    !of_removed.0.contains(assignment)
 }
+
+/// The load assignments of the clusters that a difference removes.
+struct AssignmentsOfRemoved(BTreeSet<Name>);

@@ -11,6 +11,7 @@ use portolan_core::internal::protobuf;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, Resource};
 
+use super::effects::Effects;
 use super::paths::{Depth, Stop, is_backend};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::schema::{
@@ -19,15 +20,11 @@ use crate::schema::{
 };
 use crate::wire::{self, take};
 
-/// For each cluster and assignment, the changed resources that affect it.
-#[derive(Debug, Default)]
-pub(super) struct Effects {
-    /// The backend is below a changed piece.
-    below: BTreeMap<Piece, BTreeSet<Piece>>,
-    /// A filter above a changed piece calls the backend.
-    above: BTreeMap<Piece, BTreeSet<Piece>>,
-    /// The changed resources that affect a route which chooses its cluster at run time.
-    anywhere: BTreeSet<Piece>,
+/// The members of one resource between which requests move. Each changed discovered host of a route configuration has the same ones.
+struct Exchange {
+    members: BTreeSet<Piece>,
+    /// The changed resources that affect all requests of these members.
+    causes: Vec<Piece>,
 }
 
 /// The references of both versions that one changed resource affects.
@@ -45,7 +42,8 @@ impl Pieces<'_> {
     pub fn differences_for(&self, backend: &Piece) -> BTreeSet<Piece> {
         let effects = self.effects();
         let known = [&effects.below, &effects.above].map(|causes| causes.get(backend));
-        let known = known.into_iter().flatten().flatten();
+        let groups = known.into_iter().flatten().flatten();
+        let known = groups.flat_map(|group| &effects.causes[*group]);
         known.chain(&effects.anywhere).cloned().collect()
     }
 
@@ -83,29 +81,42 @@ impl Pieces<'_> {
     }
 
     fn effects(&self) -> &Effects {
-        self.effects.get_or_init(|| self.find_effects())
+        self.effects
+            .get_or_init(|| self.stored_effects(|| self.find_effects()))
     }
 
     fn find_effects(&self) -> Effects {
         let mut effects = Effects::default();
+        let mut exchanges = BTreeMap::new();
         for resource in DECIDING.iter().flat_map(|url| self.changed_resources(url)) {
-            let affected = self.affected_by(&resource);
-            let chooses_below = self.record_backends(&resource, affected.below, &mut effects.below);
-            let chooses_above = self.record_backends(&resource, affected.above, &mut effects.above);
-            if affected.is_anywhere || chooses_below || chooses_above {
-                effects.anywhere.insert(resource);
-            }
+            let affected = self.affected_by(&resource, &mut exchanges);
+            self.record(vec![resource], affected, &mut effects);
+        }
+        for exchange in exchanges.into_values() {
+            let mut affected = Affected::default();
+            self.affect_wholly(&exchange.members, &mut affected);
+            self.record(exchange.causes, affected, &mut effects);
         }
         effects
     }
 
-    /// Records `cause` for each backend to which the references of the two versions lead. Returns whether a route on the path
+    fn record(&self, causes: Vec<Piece>, affected: Affected, effects: &mut Effects) {
+        let group = effects.causes.len();
+        let chooses_below = self.record_backends(group, affected.below, &mut effects.below);
+        let chooses_above = self.record_backends(group, affected.above, &mut effects.above);
+        if affected.is_anywhere || chooses_below || chooses_above {
+            effects.anywhere.extend(causes.iter().cloned());
+        }
+        effects.causes.push(causes);
+    }
+
+    /// Records `group` for each backend to which the references of the two versions lead. Returns whether a route on the path
     /// chooses its cluster at run time.
     fn record_backends(
         &self,
-        cause: &Piece,
+        group: usize,
         references: [Vec<Reference>; 2],
-        causes: &mut BTreeMap<Piece, BTreeSet<Piece>>,
+        groups: &mut BTreeMap<Piece, Vec<usize>>,
     ) -> bool {
         let mut chooses = false;
         for (side, references) in references.into_iter().enumerate() {
@@ -114,14 +125,15 @@ impl Pieces<'_> {
             chooses |= found.iter().any(|piece| self.chooses(piece));
             for piece in found {
                 if is_backend(&piece.type_url) {
-                    causes.entry(piece).or_default().insert(cause.clone());
+                    groups.entry(piece).or_default().push(group);
                 }
             }
         }
         chooses
     }
 
-    fn affected_by(&self, resource: &Piece) -> Affected {
+    /// Leaves out the members that exchange requests, and adds the resource to the causes in `exchanges` instead.
+    fn affected_by(&self, resource: &Piece, exchanges: &mut BTreeMap<Piece, Exchange>) -> Affected {
         let url = &resource.type_url;
         let mut affected = Affected::default();
         let mut changed = BTreeSet::new();
@@ -133,29 +145,42 @@ impl Pieces<'_> {
         }
         if self.divides(url) && (is_tuned || !self.is_rest_changed(resource)) {
             let versions = self.divided(resource);
-            let names = versions.iter().flat_map(|side| side.members.keys());
-            let members = names.map(|name| resource.with_member(name));
-            changed.extend(members.filter(|member| self.is_changed(member)));
+            let [old, new] = &*versions;
+            for name in old.members.keys().chain(new.members.keys()) {
+                // The rests are comparable, so neither version is pending if one has members.
+                if old.members.get(name) != new.members.get(name) {
+                    changed.insert(resource.with_member(name));
+                }
+            }
         } else {
             changed.insert(resource.clone());
         }
         // All requests of these pieces are affected, even if the pieces are unchanged.
         let mut wholly = BTreeSet::new();
+        let mut exchanging = &BTreeSet::new();
         if let Some(container) = changed.first().and_then(|piece| self.container(piece)) {
             let claims_differ = changed
                 .iter()
                 .any(|member| self.claims_of(OLD, member) != self.claims_of(NEW, member));
             if claims_differ {
                 // Requests move between members. If it is unknown between which, the whole resource is affected.
-                wholly = self
-                    .exchanging(&container)
-                    .unwrap_or_else(|| [container].into());
+                let exchange = exchanges
+                    .entry(container.clone())
+                    .or_insert_with(|| Exchange {
+                        members: self
+                            .exchanging(&container)
+                            .unwrap_or_else(|| [container].into()),
+                        causes: Vec::new(),
+                    });
+                exchange.causes.push(resource.clone());
+                exchanging = &exchange.members;
             }
         } else if *url == LISTENER {
             wholly.extend(self.partners(resource));
         }
         for piece in &changed {
-            if wholly.contains(piece) || !self.compare_routes(piece, &mut affected) {
+            let is_covered = wholly.contains(piece) || exchanging.contains(piece);
+            if !is_covered && !self.compare_routes(piece, &mut affected) {
                 wholly.insert(piece.clone());
             }
         }
@@ -171,13 +196,17 @@ impl Pieces<'_> {
             }
             affected.above[NEW].extend(self.filter_clusters(&stop));
         }
-        affected.is_anywhere |= wholly.iter().any(|piece| self.chooses(piece));
+        self.affect_wholly(&wholly, &mut affected);
+        affected
+    }
+
+    fn affect_wholly(&self, pieces: &BTreeSet<Piece>, affected: &mut Affected) {
+        affected.is_anywhere |= pieces.iter().any(|piece| self.chooses(piece));
         for side in [OLD, NEW] {
-            for piece in &wholly {
+            for piece in pieces {
                 affected.below[side].extend(self.references_of(side, &Stop::Piece(piece.clone())));
             }
         }
-        affected
     }
 
     /// Whether a listener, without its chains, differs at most in its statistics, logs and buffers.

@@ -171,15 +171,6 @@ impl Claims {
         self.0.get(destination)?.get(name)
     }
 
-    /// The destinations that can take connections from this one. A destination with a port only competes with those of its port.
-    pub(super) fn rivals<'a>(
-        &'a self,
-        destination: &'a Destination,
-    ) -> impl Iterator<Item = &'a Destination> {
-        let others = self.0.keys().filter(move |other| *other != destination);
-        others.filter(|other| destination.port.is_empty() || other.port == destination.port)
-    }
-
     /// Selects the claims for a request with this domain or server name.
     ///
     /// Envoy prefers the exact name, then the longest suffix, then the longest prefix, then `*`. A wildcard is never empty.
@@ -204,6 +195,27 @@ impl Claims {
             bucket.insert(DEFAULT_DETAIL.to_vec(), owners.clone());
         }
         Selection { name, bucket }
+    }
+}
+
+/// The destinations that only one of two sets of claims has, sorted.
+pub(super) struct MovedDestinations<'a>(Vec<&'a Destination>);
+
+impl<'a> MovedDestinations<'a> {
+    pub(super) fn between(first: &'a Claims, second: &'a Claims) -> Self {
+        let first = BTreeSet::from_iter(first.0.keys());
+        let second = BTreeSet::from_iter(second.0.keys());
+        Self(first.symmetric_difference(&second).copied().collect())
+    }
+
+    /// Whether one of them can take connections from this destination. A destination with a port only competes with those of its port.
+    pub(super) fn has_rival_of(&self, destination: &Destination) -> bool {
+        let start = self
+            .0
+            .partition_point(|other| other.port < destination.port);
+        let first_other = self.0[start..].iter().find(|other| **other != destination);
+        first_other
+            .is_some_and(|other| destination.port.is_empty() || other.port == destination.port)
     }
 }
 
@@ -307,4 +319,40 @@ fn sample_names(names: &BTreeSet<&Vec<u8>>) -> Option<Vec<Vec<u8>>> {
         }
     }
     Some(samples)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_destination_has_a_moved_rival_if_its_lists_of_rivals_differ() {
+        let all = [("", ""), ("", "a"), ("1", ""), ("1", "a"), ("2", "a")].map(|(port, ranges)| {
+            Destination {
+                port: port.into(),
+                ranges: ranges.into(),
+            }
+        });
+        let subsets = Vec::from_iter((0..1 << all.len()).map(|bits: u32| {
+            let positions = (0..all.len()).filter(|position| (bits >> position) % 2 == 1);
+            Claims(
+                positions
+                    .map(|position| (all[position].clone(), BTreeMap::new()))
+                    .collect(),
+            )
+        }));
+        for first in &subsets {
+            for second in &subsets {
+                for own in &all {
+                    let is_rival = |other: &&Destination| {
+                        *other != own && (own.port.is_empty() || other.port == own.port)
+                    };
+                    let [before, after] =
+                        [first, second].map(|side| side.0.keys().filter(is_rival));
+                    let moved = MovedDestinations::between(first, second);
+                    assert_eq!(moved.has_rival_of(own), before.ne(after), "{own:?}");
+                }
+            }
+        }
+    }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::LISTENER;
 
 use super::claims::{
-    Bucket, Claim, Claims, DEFAULT_DETAIL, Destination, default_claim,
+    Bucket, Claim, Claims, DEFAULT_DETAIL, Destination, MovedDestinations, default_claim,
     owners_of_moved_destinations, requests,
 };
 use super::{NEW, OLD, Piece, Pieces, STAND_IN};
@@ -104,10 +104,13 @@ impl Pieces<'_> {
             placeholder: &placeholder,
             age,
         };
+        let moved = sides
+            .each_ref()
+            .map(|side| MovedDestinations::between(side, &mixed));
         for (destination, requests) in requests(&sides)? {
-            let is_comparable = sides
+            let is_comparable = moved
                 .each_ref()
-                .map(|side| side.rivals(destination).eq(mixed.rivals(destination)));
+                .map(|moved| !moved.has_rival_of(destination));
             for request in requests {
                 let old = sides[OLD].select(destination, &request);
                 let outcome = Outcome {
@@ -206,10 +209,9 @@ impl Pieces<'_> {
         if sides[OLD] == sides[NEW] {
             return Some(found);
         }
+        let moved = MovedDestinations::between(&sides[OLD], &sides[NEW]);
         for (destination, requests) in requests(&sides)? {
-            let is_moved = !sides[OLD]
-                .rivals(destination)
-                .eq(sides[NEW].rivals(destination));
+            let is_moved = moved.has_rival_of(destination);
             for request in requests {
                 let [old, new] = sides
                     .each_ref()

@@ -43,6 +43,7 @@
 //! | `piece.rs`, `divided.rs` | the name of a piece, and the encoded members of a resource |
 //! | `paths.rs` | follows references, upwards and downwards |
 //! | `claims.rs` | selects a virtual host or filter chain as Envoy does |
+//! | `effects.rs` | stores the result of `alike.rs` for all streams |
 //! | `exchanges.rs` | finds the members that take requests from each other |
 //! | `sockets.rs` | finds the listeners that take connections from each other |
 //! | `unstored.rs` | reads references without storing them |
@@ -61,6 +62,7 @@
 mod alike;
 mod claims;
 mod divided;
+mod effects;
 mod exchanges;
 mod mix;
 mod paths;
@@ -75,11 +77,12 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 pub use portolan_core::internal::DECIDING;
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{References, Resource, Snapshot, TypeUrl};
+use portolan_core::{Diff, References, Resource, Snapshot, TypeUrl};
 
 use self::divided::Divided;
 pub use self::piece::{Piece, PieceChange, STAND_IN};
@@ -106,7 +109,9 @@ pub struct Pieces<'a> {
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
     sockets: OnceCell<sockets::Sockets>,
     changed_references: units::ChangedReferences,
-    effects: OnceCell<alike::Effects>,
+    effects: OnceCell<Arc<effects::Effects>>,
+    /// The same reader as `references`, if the effects are shared.
+    shared_reader: Option<Arc<dyn References>>,
     index: OnceCell<unstored::Index<'a>>,
 }
 
@@ -122,7 +127,22 @@ impl<'a> Pieces<'a> {
             sockets: OnceCell::new(),
             changed_references: units::ChangedReferences::default(),
             effects: OnceCell::new(),
+            shared_reader: None,
             index: OnceCell::new(),
+        }
+    }
+
+    /// Like [`new`](Self::new), for a stream. Callers with the same sets and the same reader share the comparison behind
+    /// [`differences_for`](Self::differences_for).
+    #[must_use]
+    pub fn shared(
+        old: &'a Snapshot,
+        new: &'a Snapshot,
+        references: &'a Arc<dyn References>,
+    ) -> Self {
+        Self {
+            shared_reader: Some(Arc::clone(references)),
+            ..Self::new(old, new, &**references)
         }
     }
 
@@ -209,11 +229,15 @@ impl<'a> Pieces<'a> {
         })
     }
 
-    fn changed_resources(&self, url: &TypeUrl) -> Vec<Piece> {
+    fn diff(&self, url: &TypeUrl) -> Arc<Diff> {
         let [old, new] = self
             .sides
             .map(|snapshot| snapshot.set(url).cloned().unwrap_or_default());
-        let diff = new.diff_from(&old);
+        new.diff_from(&old)
+    }
+
+    fn changed_resources(&self, url: &TypeUrl) -> Vec<Piece> {
+        let diff = self.diff(url);
         let mut changed: Vec<_> = diff.names().map(|name| Piece::whole(url, name)).collect();
         changed.sort();
         changed

@@ -172,10 +172,7 @@ impl<'a> Pieces<'a> {
         };
         match name {
             "*" => set.iter().collect(),
-            _ if *url == VIRTUAL_HOST && name.ends_with('/') => set
-                .iter()
-                .filter(|host| host.name().starts_with(name))
-                .collect(),
+            _ if *url == VIRTUAL_HOST && name.ends_with('/') => set.starting_with(name).collect(),
             _ => {
                 // A collection of endpoints can be large, and only members with an internal address lead to further resources.
                 let counts = |resource: &&Resource| {

@@ -133,6 +133,12 @@ impl Pieces<'_> {
         let Some(old) = self.resource(OLD, referrer) else {
             return false;
         };
+        if !self.is_unstored() {
+            let facts = old.facts(self.references);
+            return facts
+                .references_named(&target.type_url, &target.name)
+                .any(counts);
+        }
         self.references(old).iter().any(|reference| {
             *reference.name() == target.name
                 && *reference.target() == target.type_url

@@ -222,23 +222,14 @@ fn a_new_filter_and_a_renamed_route_configuration_belong_to_their_existing_chain
 }
 
 #[test]
-fn a_new_host_is_an_insertion_unless_another_host_changes_too() {
-    for (count, position) in [(20, 0), (20, 15), (20, 20), (200, 0), (200, 15), (200, 200)] {
-        let hosts =
-            Vec::from_iter((0..count).map(|at| host(&format!("h{at}"), &[&route("/", OLD)])));
-        let before = resource(&ROUTE, &hosts.concat());
-        assert_eq!(before.segments().is_some(), count == 200);
-        let mut after = hosts.clone();
-        after.insert(position, host("shop", &[&route("/", NEW)]));
-        let inserted = resource(&ROUTE, &after.concat());
-        assert!(Moves::only_inserts(&before, &inserted));
-        assert!(!Moves::only_inserts(&inserted, &before));
-        after[10] = after[10].replace("old", "new");
-        assert!(!Moves::only_inserts(
-            &before,
-            &resource(&ROUTE, &after.concat())
-        ));
-    }
+fn only_callers_with_the_same_versions_share_their_moves() {
+    let [old, new] = [OLD, NEW].map(|action| resource(&ROUTE, &host("h", &[&route("/", action)])));
+    let [old_set, new_set] =
+        [&old, &new].map(|routes| portolan_core::ResourceSet::new([routes.clone()]).unwrap());
+    let moves_from = |old| Moves::shared(&new_set.diff_from(&old_set), old, &new, &EnvoyReferences);
+    assert_eq!(moves_from(&old).shifts.len(), 1);
+    assert!(std::sync::Arc::ptr_eq(&moves_from(&old), &moves_from(&old)));
+    assert_eq!(moves_from(&new).shifts.len(), 0);
 }
 
 #[test]

@@ -118,6 +118,11 @@ impl ClientState for Requested {
         self.in_flight.values().flatten().collect()
     }
 
+    fn count_awaited(&self, name: &Name) -> usize {
+        let responses = self.in_flight.values();
+        responses.filter(|names| names.contains(name)).count()
+    }
+
     fn newest_response(&self) -> Option<Nonce> {
         self.newest
     }

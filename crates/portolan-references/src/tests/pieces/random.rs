@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use portolan_types::envoy::config::route::v3::{route, route_action};
 
@@ -319,4 +320,29 @@ fn skipping_the_comparison_misses_no_route_that_chooses_its_cluster() {
         affected += u64::from(!found.is_empty());
     }
     assert!(affected > seeds.end / 20, "only {affected} changes");
+}
+
+#[test]
+fn a_shared_comparison_equals_an_own_one_for_each_reader_and_old_snapshot() {
+    let readers: [Arc<dyn portolan_core::References>; 2] =
+        [Arc::new(EnvoyReferences), Arc::new(NoReferences::default())];
+    let differences = |pieces: Pieces<'_>| {
+        Vec::from_iter((0..12).map(|at| pieces.differences_for(&backend(&format!("c{at}")))))
+    };
+    for seed in seeds(30) {
+        let [old, new] = [0, 1].map(|version| Choices { seed, version }.snapshot());
+        // The streams differ in one type, so they often store their results in the same difference.
+        let ahead = [ROUTE, LISTENER]
+            .map(|url| old.with_sets([(url.clone(), new.set(&url).unwrap().clone())]));
+        for reader in &readers {
+            for old in [&old, &ahead[0], &ahead[1], &old] {
+                let own = differences(Pieces::new(old, &new, &**reader));
+                assert_eq!(
+                    differences(Pieces::shared(old, &new, reader)),
+                    own,
+                    "seed {seed}"
+                );
+            }
+        }
+    }
 }
