@@ -5,7 +5,7 @@ use core::time::Duration;
 use portolan_core::{Publication, Selection, Snapshot, View};
 
 use crate::client::{Client, ExpectedReports, FEW_CLAIMS, Fit, ReplyReason, TypeState};
-use crate::response::Turns;
+use crate::response::{PostponedTurn, Turns};
 use crate::transition::{Claim, Planner};
 use crate::{
     ClientFeatures, Event, Holdings, Nonce, ProtocolError, Request, Response, Scope, SessionConfig,
@@ -60,6 +60,7 @@ pub struct Session {
     client: Client,
     planner: Planner,
     turns: Turns,
+    postponed_turn: PostponedTurn,
     /// The versions with which the client of the previous stream can start this one.
     expected: ExpectedReports,
     /// Whether the client has reported one of these versions, and no other.
@@ -75,6 +76,7 @@ impl Session {
             planner: Planner::new(&config, &scope),
             client: Client::new(variant, scope, config),
             turns: Turns::default(),
+            postponed_turn: PostponedTurn::default(),
             expected: ExpectedReports::default(),
             is_same_process: false,
             failed: None,
@@ -151,7 +153,8 @@ impl Session {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        self.client.needs_turn = true;
+        self.postponed_turn
+            .note_request(&request, &mut self.client, &self.planner);
         match self.expected.compare(&self.client.types, &request) {
             Fit::Confirms => self.is_same_process = true,
             Fit::Contradicts => self.forget_previous_stream(),
@@ -244,6 +247,7 @@ impl Session {
         let client = &mut self.client;
         let wait = client.stream.config.unread_after();
         client.needs_turn |= self.planner.expire(now);
+        self.postponed_turn.review(client, now);
         for state in &mut client.types {
             client.needs_turn |= state.ttls.expire(now);
             client.needs_turn |= state.leases.expire(now);
@@ -349,6 +353,7 @@ impl Session {
     /// The responses of a publication come in rank order: clusters, endpoints, listeners, routes. A newer publication is loaded
     /// when all types of the current one were compared.
     pub fn poll_response(&mut self, now: Duration, view: &dyn View) -> Option<Response> {
+        self.postponed_turn.review(&mut self.client, now);
         match self.failed {
             Some(_) => None,
             None => self
@@ -371,7 +376,7 @@ impl Session {
                 state.nacked.retry.deadline(),
             ]
         });
-        let deadlines = deadlines.chain([self.planner.deadline()]);
+        let deadlines = deadlines.chain([self.planner.deadline(), self.postponed_turn.deadline()]);
         deadlines.flatten().min()
     }
 

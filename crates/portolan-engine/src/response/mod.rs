@@ -2,7 +2,7 @@
 //!
 //! | step | modules |
 //! |---|---|
-//! | choosing the next type | `turn`, `paced_changes` |
+//! | choosing the next type | `turn`, `postponed_turn`, `paced_changes` |
 //! | comparing the publication with the delivered resources | `diff`, `lookups` |
 //! | composing the response of a type | `compose`, which calls `full_state` or `partial` and returns an `outcome` with a `payload`; `sotw_secrets`, `resource_errors` |
 //! | re-sending unchanged resources | `resend_endpoints`, `resend_hosts`, `resend_for_config_source`, `resend_resumed`; for TTLs `refresh`, for `endpoint_stale_after` `renew_leases` |
@@ -23,6 +23,7 @@ mod outcome;
 mod paced_changes;
 mod partial;
 mod payload;
+mod postponed_turn;
 mod record;
 mod refresh;
 mod renew_leases;
@@ -43,4 +44,5 @@ use self::diff::Changes;
 pub(crate) use self::encoding::Encoding;
 use self::outcome::{Context, Outcome};
 use self::payload::{Payload, reports_removals};
+pub(crate) use self::postponed_turn::PostponedTurn;
 pub(crate) use self::turn::Turns;

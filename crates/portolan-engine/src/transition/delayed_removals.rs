@@ -47,6 +47,10 @@ impl DelayedRemovals {
         self.clusters.is_empty() && self.endpoints.is_empty()
     }
 
+    pub(super) fn kept_cluster_count(&self) -> usize {
+        self.clusters.len()
+    }
+
     pub(super) fn deadline(&self) -> Option<Duration> {
         self.clusters
             .values()

@@ -41,6 +41,10 @@ impl DrainingRoutes {
         self.routes.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.routes.values().map(BTreeMap::len).sum()
+    }
+
     pub(super) fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
         let starts = self.routes.values().flat_map(BTreeMap::values);
         let first = starts.flatten().min()?;

@@ -49,6 +49,11 @@ impl Removals {
         self.backends.is_empty() && self.routes.is_empty()
     }
 
+    /// The number of kept clusters and route configurations.
+    pub(super) fn len(&self) -> usize {
+        self.backends.kept_cluster_count() + self.routes.len()
+    }
+
     pub(super) fn deadline(&self, times: &SafeTimes) -> Option<Duration> {
         earliest(self.backends.deadline(), self.routes.deadline(times))
     }

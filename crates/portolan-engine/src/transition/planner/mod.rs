@@ -28,6 +28,9 @@ use super::routes_first::RoutesFirst;
 use super::times::earliest;
 use crate::{Event, Scope, SessionConfig};
 
+/// Up to this number of delayed removals, a plan for each unsubscribed name costs little.
+const FEW_REMOVALS: usize = 32;
+
 /// The progress of one stream from one publication to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Planner {
@@ -247,6 +250,30 @@ impl Planner {
     /// Whether subscribed resources of the publication are delayed.
     pub(crate) fn is_delaying(&self) -> bool {
         self.updates.any_subscribed() || !self.removals.is_empty()
+    }
+
+    /// Whether plans are expensive, and unsubscribing from names of this type can only let removals proceed.
+    pub(crate) fn can_postpone_unsubscription(
+        &self,
+        client: &[impl ClientState],
+        url: &str,
+    ) -> bool {
+        if self.removals.len() <= FEW_REMOVALS {
+            return false;
+        }
+        let Some(clusters) = clusters_of(client) else {
+            return false;
+        };
+        let mut types = client.iter();
+        let Some(state) = types.find(|state| state.resource_type().url().as_str() == url) else {
+            return false;
+        };
+        // Updates wait for clusters and endpoints, and a gRPC client's clusters can wait for its routes.
+        let is_endpoints =
+            clusters.resource_type().resent_child() == Some(state.resource_type().url());
+        clusters.subscription().is_wildcard()
+            && !state.subscription().is_wildcard()
+            && !is_endpoints
     }
 
     /// Reports the clusters that lose their endpoints by the new and changed resources of a response for `client[at]`.

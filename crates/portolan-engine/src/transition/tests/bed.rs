@@ -21,7 +21,7 @@ use crate::{Event, Nonce, Scope, SessionConfig, Variant};
 
 /// Resources are words such as `r1>c1`: a name, and the names that it refers to. The first letter of a name is its type.
 #[derive(Debug)]
-struct Words;
+pub(super) struct Words;
 
 fn type_of(name: &str) -> TypeUrl {
     match &name[..1] {
@@ -46,7 +46,7 @@ impl References for Words {
     }
 }
 
-fn snapshot(words: &str) -> Snapshot {
+pub(super) fn snapshot(words: &str) -> Snapshot {
     let mut builder = Snapshot::builder();
     for word in words.split_whitespace() {
         let name = word.split('>').next().unwrap();

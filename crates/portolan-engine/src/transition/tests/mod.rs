@@ -2,6 +2,7 @@
 
 mod bed;
 mod reconnects;
+mod unsubscriptions;
 
 use alloc::format;
 use core::time::Duration;
