@@ -39,7 +39,12 @@ struct Search {
     containers: BTreeMap<Piece, Piece>,
     /// Unchanged members that keep requests which the new version takes from them. They hold others like kept ones.
     pinned: BTreeSet<Piece>,
+    passed: PassedStops,
 }
+
+/// The stops above kept pieces whose dependents already wait, each with whether these include everything below the stop. Thousands of
+/// pieces can have the same listener above them.
+type PassedStops = BTreeSet<(Stop, bool)>;
 
 impl Pieces<'_> {
     /// The seeds, and the changed pieces that must wait with them, each with the seed that is its cause. A whole resource in the
@@ -85,7 +90,7 @@ impl Pieces<'_> {
             if !holds_others {
                 continue;
             }
-            for dependent in self.dependents(&piece) {
+            for dependent in self.dependents(&piece, &mut search.passed) {
                 if let Entry::Vacant(entry) = search.waiting.entry(dependent) {
                     search.unvisited.push(entry.key().clone());
                     entry.insert(cause.clone());
@@ -142,11 +147,11 @@ impl Pieces<'_> {
     }
 
     /// The pieces that must wait because of one changed piece, except for the members that exchange requests with it.
-    fn dependents(&self, piece: &Piece) -> Vec<Piece> {
+    fn dependents(&self, piece: &Piece, passed: &mut PassedStops) -> Vec<Piece> {
         let url = &piece.type_url;
         let is_kept = self.is_in_old(piece);
         if let Some(resource) = self.container(piece) {
-            return self.dependents_of_member(piece, resource, is_kept);
+            return self.dependents_of_member(piece, resource, is_kept, passed);
         }
         let mut found = Vec::new();
         if !is_kept {
@@ -188,12 +193,18 @@ impl Pieces<'_> {
             is_kept || (*url == SCOPED_ROUTE && !self.sides[OLD].is_empty())
         };
         if meets_requests {
-            found.extend(self.held_above(piece));
+            found.extend(self.held_above(piece, passed));
         }
         found
     }
 
-    fn dependents_of_member(&self, member: &Piece, resource: Piece, is_kept: bool) -> Vec<Piece> {
+    fn dependents_of_member(
+        &self,
+        member: &Piece,
+        resource: Piece,
+        is_kept: bool,
+        passed: &mut PassedStops,
+    ) -> Vec<Piece> {
         if !self.rules.members_hold_their_path {
             // The old member must not run with new fields of its resource, such as a rule for all virtual hosts.
             if is_kept && self.is_rest_changed(&resource) {
@@ -204,7 +215,7 @@ impl Pieces<'_> {
         // A discovered virtual host gets no placeholder, so its requests stay with the old members.
         let is_discovered = member.member.is_none();
         if is_kept || (is_discovered && self.is_in_old(&resource)) {
-            let mut found = self.held_above(member);
+            let mut found = self.held_above(member, passed);
             found.extend(self.deciding_below(OLD, member));
             return found;
         }
@@ -243,17 +254,21 @@ impl Pieces<'_> {
     }
 
     /// The pieces that a request passes before a kept one, and beside it.
-    fn held_above(&self, piece: &Piece) -> Vec<Piece> {
+    fn held_above(&self, piece: &Piece, passed: &mut PassedStops) -> Vec<Piece> {
         let is_beside_routes = [EXTENSION_CONFIG, SCOPED_ROUTE, FILTER_CHAIN]
             .contains(&piece.type_url)
             || (self.rules.only_routes_wait_alone && piece.type_url != ROUTE);
         let mut found = Vec::new();
         for (stop, is_caller) in self.above(piece) {
             let user = stop.piece();
-            let holds_all = is_beside_routes && !is_caller;
             // The rest of a resource is above all its members, but only some of them may lead to the piece.
             let uses_piece = || self.below(NEW, &stop, Depth::Listener).contains(piece);
-            if holds_all && (matches!(stop, Stop::Piece(_)) || uses_piece()) {
+            let holds_all =
+                is_beside_routes && !is_caller && (matches!(stop, Stop::Piece(_)) || uses_piece());
+            if !passed.insert((stop.clone(), holds_all)) {
+                continue;
+            }
+            if holds_all {
                 // Requests pass the kept piece on their way to each of these.
                 found.extend(self.deciding_below(NEW, user));
                 found.push(user.clone());
