@@ -107,9 +107,8 @@ impl Growth {
     fn max_slope(self) -> Option<f64> {
         match self {
             Self::Flat | Self::Validation | Self::Linear => None,
-            // A service counts as ten resources, and has up to three references in one resource. Sufficient to compare each of
-            // them with its previous version, but not to search it in a set.
-            Self::References => Some(50.0),
+            // A service counts as ten resources. Sufficient to read its reference, but not to search the name in a set.
+            Self::References => Some(35.0),
             // A chunk has about 100 resources. Accessing each of them would cost ten times as much.
             Self::Chunks => Some(3.0),
             // Sufficient to read, sort and compare a name once, but not twice.

@@ -29,7 +29,7 @@ pub(crate) fn run(name: &'static str, layout: Layout, size: usize) {
     steps.gateway.run_first(Gateway::WHOLE_TRANSITION);
     steps.gateway.run_further();
 
-    steps.single_changes();
+    steps.single_changes(layout);
     // Each large change takes callgrind seconds, so a layout only has those that its shape can make quadratic.
     match layout {
         Layout::Hosts => {
@@ -57,14 +57,19 @@ enum Outcome {
 }
 
 impl Steps {
-    fn single_changes(&mut self) {
+    fn single_changes(&mut self, layout: Layout) {
+        let other_services = match layout {
+            // A stream that sends the listener searches each of its references among the subscribed names.
+            Layout::Chains => Growth::Linear,
+            _ => Growth::References,
+        };
         self.gateway.publish(|services| services[1].backend += 1);
         self.count("move", Growth::References, Outcome::UpToDate);
         self.gateway
             .publish(|services| services.push(Service::new(self.size)));
-        self.count("new service", Growth::References, Outcome::UpToDate);
+        self.count("new service", other_services, Outcome::UpToDate);
         self.gateway.publish(|services| _ = services.remove(2));
-        self.count("deletion", Growth::References, Outcome::UpToDate);
+        self.count("deletion", other_services, Outcome::UpToDate);
 
         self.gateway
             .publish(|services| move_to_empty(&mut services[3]));

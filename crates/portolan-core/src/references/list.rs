@@ -37,8 +37,8 @@ pub(super) struct SharedList {
 
 impl SharedList {
     /// The positions of the references with this name, in ascending order.
-    fn positions_of(&self, name: &Name) -> &[usize] {
-        let name_at = |position: &usize| &self.references[*position].name;
+    fn positions_of(&self, name: &str) -> &[usize] {
+        let name_at = |position: &usize| self.references[*position].name.as_str();
         let by_name = self.by_name.get_or_init(|| {
             let mut positions = Box::from_iter(0..self.references.len());
             positions.sort_by_key(name_at);
@@ -83,9 +83,9 @@ impl ReferenceList {
         Self::Shared(LISTS.share(hash, &list, is_equal))
     }
 
-    pub(super) fn named<'a>(&'a self, name: &Name) -> impl Iterator<Item = &'a Reference> {
+    pub(super) fn named<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Reference> {
         let candidates = self.candidates(|list| list.positions_of(name));
-        candidates.filter(move |reference| reference.name == *name)
+        candidates.filter(move |reference| reference.name.as_str() == name)
     }
 
     pub(super) fn unusual(&self) -> impl Iterator<Item = &Reference> {

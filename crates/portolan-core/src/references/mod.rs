@@ -144,7 +144,7 @@ impl Facts {
     pub fn references_named<'a>(
         &'a self,
         target: &TypeUrl,
-        name: &Name,
+        name: &str,
     ) -> impl Iterator<Item = &'a Reference> {
         let named = self.references.named(name);
         named.filter(move |reference| reference.target == *target)

@@ -53,11 +53,30 @@ impl ResourceSet {
         if names.is_empty() || self.id() == former.id() {
             return self.clone();
         }
+        // Each further plan of a delay asks for its last result again, which `mixture` cannot store.
+        if former.id() > self.id() && self.differs_only_in(former, names) {
+            return former.clone();
+        }
         let mixed = self.mixture(former, names);
         if mixed.equals_untimed(former) {
             return former.clone();
         }
         mixed
+    }
+
+    /// Whether the entries of `former` for these names would make this set [equal](Self::equals_untimed) to it.
+    fn differs_only_in(&self, former: &Self, names: &[Name]) -> bool {
+        let mut totals = self.0.totals;
+        for equal_names in names.chunk_by(Name::eq) {
+            let name = &equal_names[0];
+            if let Some(own) = self.held(name) {
+                totals.take_out(own);
+            }
+            if let Some(kept) = former.held(name) {
+                totals.put_in(kept);
+            }
+        }
+        totals == former.0.totals && !former.is_timed()
     }
 
     fn mixture(&self, former: &Self, names: &[Name]) -> Self {

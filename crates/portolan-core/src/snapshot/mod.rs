@@ -183,10 +183,22 @@ impl Snapshot {
         name: &'a str,
         source: SourceId,
     ) -> impl Iterator<Item = Referrer<'a>> + use<'a> {
-        self.0
-            .referrers
-            .of(&self.0.types, references)
-            .through(target, name, source)
+        let Inner {
+            referrers, types, ..
+        } = &*self.0;
+        let searched = referrers.search_beside_basis(types, references, target, name);
+        let indexed = match searched {
+            Some(_) => None,
+            None => Some(
+                referrers
+                    .of(types, references)
+                    .through(target, name, source),
+            ),
+        };
+        let searched = searched.into_iter().flatten();
+        let searched =
+            searched.filter(move |referrer| referrer.reference().source() == Some(source));
+        searched.chain(indexed.into_iter().flatten())
     }
 
     /// Number of resources of all types.

@@ -17,6 +17,9 @@ const MAX_SEARCHED_RESOURCES: usize = 512;
 /// The number of references that the searches in one snapshot may read together. They have then cost about as much as an index.
 const SEARCH_BUDGET: usize = 4096;
 
+/// The most resources that one search beside an earlier index may look at.
+const MAX_CANDIDATES: usize = 64;
+
 /// A resource that refers to another one, with its reference.
 #[derive(Clone, Copy)]
 pub struct Referrer<'a>(Link<'a>);
@@ -82,6 +85,8 @@ pub(super) struct Referrers {
     basis: Mutex<Option<Basis>>,
     /// The used part of the [`SEARCH_BUDGET`].
     searched: AtomicUsize,
+    /// The snapshot is a result of [`Snapshot::with_sets`].
+    is_substitute: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -105,6 +110,14 @@ impl Referrers {
             index: OnceLock::new(),
             basis: Mutex::new(basis),
             searched: AtomicUsize::new(0),
+            is_substitute: false,
+        }
+    }
+
+    pub(super) fn of_substitute(original: &Snapshot) -> Self {
+        Self {
+            is_substitute: true,
+            ..Self::after(Some(original))
         }
     }
 
@@ -118,7 +131,7 @@ impl Referrers {
     ) -> Option<Vec<Referrer<'a>>> {
         // An earlier index needs only the changes.
         if self.index.get().is_some() || self.basis().is_some() {
-            return None;
+            return self.search_beside_basis(types, references, target, name);
         }
         let resources: usize = types.iter().map(|entry| entry.set.len()).sum();
         if resources > MAX_SEARCHED_RESOURCES {
@@ -140,13 +153,54 @@ impl Referrers {
                 }
             }
         }
-        // The sort is stable, so the types and names stay sorted, and a resource's first reference through a source remains.
-        found.sort_by_key(|referrer| referrer.reference().source());
-        found.dedup_by(|later, earlier| {
-            later.resource().is_same_value(earlier.resource())
-                && later.reference().source() == earlier.reference().source()
-        });
-        Some(found)
+        Some(in_index_order(found))
+    }
+
+    /// Like [`search`](Self::search), for the snapshot of one stream's transition. An index of its own would cost each stream all
+    /// references of a delayed resource. A referrer is either in the index of the publication, or differs from its published version.
+    pub(super) fn search_beside_basis<'a>(
+        &self,
+        types: &'a [TypeEntry],
+        references: &dyn References,
+        target: &TypeUrl,
+        name: &str,
+    ) -> Option<Vec<Referrer<'a>>> {
+        if !self.is_substitute || self.index.get().is_some() {
+            return None;
+        }
+        let basis = self.basis().clone()?;
+        let spent = self.searched.fetch_add(MAX_CANDIDATES, Ordering::Relaxed);
+        // A source can derive each publication from the last one in this way, and must renew the index before it is dropped.
+        if spent >= SEARCH_BUDGET || basis.handed_on >= HANDED_ON / 2 {
+            return None;
+        }
+        let mut candidates = BTreeSet::new();
+        for (count, referrer) in basis.index.to(target, name).enumerate() {
+            if count == MAX_CANDIDATES {
+                return None;
+            }
+            candidates.insert((referrer.type_url(), referrer.name().clone()));
+        }
+        for entry in types.iter().filter(|entry| !entry.set.is_empty()) {
+            let diff = entry.set.diff_from(basis.index.sets.get(&entry.url)?);
+            if candidates.len() + diff.upserts().len() > MAX_CANDIDATES {
+                return None;
+            }
+            for changed in diff.upserts() {
+                candidates.insert((&entry.url, changed.name().clone()));
+            }
+        }
+        let mut found = Vec::new();
+        for (url, candidate) in candidates {
+            if let Some(entry) = types.iter().find(|entry| entry.url == *url)
+                && let Some(resource) = entry.set.get(&candidate)
+            {
+                for reference in resource.facts(references).references_named(target, name) {
+                    found.push(Referrer::new(resource, reference));
+                }
+            }
+        }
+        Some(in_index_order(found))
     }
 
     pub(super) fn of(&self, types: &[TypeEntry], references: &dyn References) -> &Index {
@@ -220,6 +274,17 @@ impl Index {
         }
         next
     }
+}
+
+/// Takes referrers that are sorted by type and name.
+fn in_index_order(mut found: Vec<Referrer<'_>>) -> Vec<Referrer<'_>> {
+    // The sort is stable, so the types and names stay sorted, and a resource's first reference through a source remains.
+    found.sort_by_key(|referrer| referrer.reference().source());
+    found.dedup_by(|later, earlier| {
+        later.resource().is_same_value(earlier.resource())
+            && later.reference().source() == earlier.reference().source()
+    });
+    found
 }
 
 /// Updates the edges from one set to the next.
@@ -446,6 +511,27 @@ mod tests {
                 Vec::from_iter(index_of(&snapshot).to(target, name).map(describe))
             });
             prop_assert_eq!(without_index, with_index);
+        }
+
+        #[test]
+        fn a_snapshot_with_other_sets_has_the_same_referrers_without_its_index(
+            edits in prop::collection::vec((0..6_u8, prop::option::of("([ab](@[xy])? ){0,20}")), 12),
+        ) {
+            let mut versions = vec![put(&put(&Snapshot::empty(), &ROUTE, "r", Some("a")), &CLUSTER, "c", Some(""))];
+            for (name, body) in edits {
+                versions.push(put(versions.last().unwrap(), &CLUSTER, &format!("c{name}"), body.as_deref()));
+            }
+            index_of(&versions[12]);
+            let mixed = versions[12].with_sets([(CLUSTER, versions[7].set(&CLUSTER).unwrap().clone())]);
+            let answers = || {
+                let all = mixed.referrers(&Words::default(), &ENDPOINT, "a");
+                let through = mixed.referrers_through(&Words::default(), &ENDPOINT, "b", SourceId::of(b"x"));
+                Vec::from_iter(all.chain(through).map(|referrer| (referrer.name(), referrer.reference())))
+            };
+            let without_index = answers();
+            prop_assert!(mixed.0.referrers.index.get().is_none());
+            index_of(&mixed);
+            prop_assert_eq!(without_index, answers());
         }
 
         #[test]

@@ -33,7 +33,7 @@ impl Snapshot {
             types: types.into_boxed_slice(),
             coverage: self.0.coverage.clone(),
             empty: self.0.empty.clone(),
-            referrers: Referrers::after(Some(self)),
+            referrers: Referrers::of_substitute(self),
             urgency: self.0.urgency,
         }))
     }

@@ -191,12 +191,6 @@ impl Client {
             if before.any(|old| old.source() == Some(source)) && self.is_applied(former) {
                 return true;
             }
-            // After a delay of the resource, only this stream has the snapshot, and would index all references of the resource.
-            // Streams share the sets, which suffice to show that a name is new.
-            let mut sets = last_turn.sets();
-            if !sets.any(|(_, set)| set.refers_to(references, target, name)) {
-                return false;
-            }
         }
         let mut others = last_turn.referrers_through(references, target, name, source);
         others.any(|other| self.is_applied(other.resource()))
