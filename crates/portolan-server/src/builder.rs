@@ -186,6 +186,23 @@ impl XdsServerBuilder {
         self
     }
 
+    /// Sets whether the server re-sends all resources to an Envoy whose previous stream it does not know. Default: yes.
+    ///
+    /// That concerns each Envoy after a restart of the server, after a change of replicas, and after 30 s without a stream. The
+    /// re-send starts 3 to 10 s after the reconnect, and sends at most 32 MiB a second to all nodes together. Switch it off if
+    /// your links cannot carry the configuration of the whole fleet after each restart.
+    ///
+    /// Without it, the server trusts the versions that Envoy reports, and these can be wrong after a NACK. Envoy applies the valid
+    /// part of a NACKed response, such as the removal of a listener, and still reports its earlier versions. If a restarted
+    /// server publishes those versions again, the node counts as up to date. But it lacks the listener until the listener changes
+    /// or Envoy restarts.
+    ///
+    /// [`SessionConfig::with_resend`] is a different setting, for resources that a connected client waits for.
+    pub fn with_resend_after_restart(mut self, on: bool) -> Self {
+        self.config.resend_after_restart = on;
+        self
+    }
+
     /// Sets the `control_plane.identifier` of responses, which shows operators the replica that a client is connected
     /// to. Default: none.
     pub fn with_control_plane(mut self, identifier: impl Into<Box<str>>) -> Self {

@@ -69,6 +69,10 @@ pub(crate) struct Args {
     /// Junction needs this.
     #[arg(long)]
     claims_as_subscriptions: bool,
+    /// Do not re-send all resources to each Envoy after a restart or a change of replicas. This saves traffic, but an Envoy that
+    /// NACKed a change before can keep a part of that change unnoticed.
+    #[arg(long)]
+    no_resend_after_restart: bool,
     /// Validate the resources of each group with this Envoy binary before they are published. Files that the resources name must
     /// exist on this machine too.
     #[arg(long, value_name = "PATH")]
@@ -189,6 +193,9 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     if args.claims_as_subscriptions {
         let features = |node: &Node| ClientFeatures::of(node).with_claims_as_subscriptions(true);
         builder = builder.with_server(move |server| server.with_client_features(features));
+    }
+    if args.no_resend_after_restart {
+        builder = builder.with_server(|server| server.with_resend_after_restart(false));
     }
     if !binding.patterns.is_empty() {
         builder = builder.with_admission(binding);

@@ -33,8 +33,10 @@ const MAX_AGE: Duration = Duration::from_secs(30);
 const MAX_STREAMS: usize = 100_000;
 
 /// The state that the streams of a server share. Locked only when an Envoy's stream opens, closes or re-sends.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct RecentStreams {
+    /// Whether the server re-sends at all. Otherwise no stream has a [`Past`], and the state stays empty.
+    resends: bool,
     state: Mutex<State>,
     hasher: RandomState,
 }
@@ -60,9 +62,17 @@ pub(super) struct Past {
 }
 
 impl RecentStreams {
-    /// Returns `None` for other clients than Envoy, which report the versions that they use.
+    pub(crate) fn new(resends: bool) -> Self {
+        Self {
+            resends,
+            state: Mutex::default(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// Returns `None` if the re-send is off, and for other clients than Envoy, which report the versions that they use.
     pub(super) fn open(&self, node: &Node, scope: &Scope, stream: u64) -> Option<Box<Past>> {
-        if node.user_agent_name() != "envoy" {
+        if !self.resends || node.user_agent_name() != "envoy" {
             return None;
         }
         let only = match scope {
@@ -153,7 +163,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_bytes_of_resends_have_a_rate() {
-        let streams = RecentStreams::default();
+        let streams = RecentStreams::new(true);
         assert!(streams.try_start(Instant::now()));
         streams.charge(64 << 20);
         assert!(!streams.try_start(Instant::now() + Duration::from_secs(1)));
@@ -162,7 +172,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_number_of_remembered_streams_has_a_limit() {
-        let streams = RecentStreams::default();
+        let streams = RecentStreams::new(true);
         let session = Session::new(Variant::Sotw, Scope::Aggregated, Arc::default());
         for key in 0..=MAX_STREAMS as u64 {
             let (due, pause) = (None, PAUSE);

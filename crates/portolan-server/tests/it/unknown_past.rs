@@ -79,3 +79,14 @@ async fn other_clients_get_no_resend() {
     let xds = server();
     resume(&xds, "another proxy").await.pass(MINUTE).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_the_resend_an_envoy_gets_nothing_and_is_settled() {
+    let source = Arc::new(TestSource::with_clusters(&[("a", b"1")]));
+    let xds = XdsServer::builder(source)
+        .with_resend_after_restart(false)
+        .build();
+    let mut client = resume(&xds, "envoy").await;
+    client.pass(MINUTE).await;
+    assert_eq!(xds.status().unsettled().count(), 0);
+}
