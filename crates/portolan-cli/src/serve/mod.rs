@@ -187,15 +187,14 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
         later.give_if(|| resources.has_secrets());
         resources.translate(group, out, &translated)
     };
+    let resends = !args.no_resend_after_restart;
     let mut builder = ControlPlane::builder(binding.clone(), translate)
+        .with_server(move |server| server.with_resend_after_restart(resends))
         .with_checks(args.directory.proxies().publication_checks())
         .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
     if args.claims_as_subscriptions {
         let features = |node: &Node| ClientFeatures::of(node).with_claims_as_subscriptions(true);
         builder = builder.with_server(move |server| server.with_client_features(features));
-    }
-    if args.no_resend_after_restart {
-        builder = builder.with_server(|server| server.with_resend_after_restart(false));
     }
     if !binding.patterns.is_empty() {
         builder = builder.with_admission(binding);

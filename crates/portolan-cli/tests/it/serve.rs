@@ -113,6 +113,36 @@ async fn a_claimed_name_is_a_subscription_only_with_the_flag() {
     assert_eq!(reconnect(&server).await, ["claimed", "subscribed"]);
 }
 
+#[tokio::test]
+async fn the_flag_turns_off_the_resend_after_a_restart() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["web"]);
+    let first = Server::start(directory.path());
+    let response = first.client("edge").await.accept().await.unwrap();
+    let version = &response.resources[0].version;
+    let reconnect = async |server: &Server| {
+        let mut envoy = build::node("proxy", "edge");
+        envoy.user_agent_name = "envoy".to_owned();
+        let channel = connect(&server.address).await.unwrap();
+        let client = Delta::open(channel, "proxy", &[]).await.unwrap();
+        let request = DeltaDiscoveryRequest {
+            node: Some(envoy),
+            type_url: CLUSTER.to_string(),
+            initial_resource_versions: [("web".to_owned(), version.clone())].into(),
+            ..DeltaDiscoveryRequest::default()
+        };
+        client.requests.send(request).unwrap();
+        client
+    };
+    // The first stream of each server has the same pause, so the re-send to `spared` would be the earlier one.
+    let with_flag = Server::start_with(directory.path(), &["--no-resend-after-restart"]);
+    let mut spared = reconnect(&with_flag).await;
+    let without_flag = Server::start(directory.path());
+    assert_eq!(reconnect(&without_flag).await.accept_names().await, ["web"]);
+    write(directory.path(), "all.yaml", &["web", "api"]);
+    assert_eq!(spared.accept_names().await, ["api"]);
+}
+
 #[test]
 fn an_invalid_directory_is_an_error_at_the_start() {
     let directory = TempDir::new().unwrap();
