@@ -9,6 +9,7 @@ mod false_acks;
 mod faults;
 mod first_requests;
 mod grpc;
+mod habits;
 mod identifiers;
 mod invalid_resources;
 mod late_nacks;
