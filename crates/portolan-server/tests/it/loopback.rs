@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan_core::well_known;
-use portolan_server::{Callbacks, StreamInfo, XdsServer};
+use portolan_server::{Callbacks, Event, StreamInfo, XdsServer};
 use portolan_types::envoy::service::cluster::v3::cluster_discovery_service_client::ClusterDiscoveryServiceClient;
 use portolan_types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use portolan_types::envoy::service::discovery::v3::{DeltaDiscoveryRequest, DiscoveryRequest};
@@ -284,4 +284,41 @@ async fn a_server_shuts_down_with_open_streams() {
         .unwrap()
         .unwrap();
     assert_eq!(xds.streams(), 0);
+}
+
+#[tokio::test]
+async fn a_settlement_reaches_the_status_then_the_source_and_then_the_callbacks() {
+    /// Sends the source's readings of the status at each settlement.
+    #[derive(Debug)]
+    struct Observer(TestSource, mpsc::UnboundedSender<Vec<usize>>);
+
+    impl Callbacks for Observer {
+        fn event(&self, _: &StreamInfo, event: &Event) {
+            if matches!(event, Event::Settled { .. }) {
+                let readings = std::mem::take(&mut self.0.state().unsettled_nodes);
+                self.1.send(readings).unwrap();
+            }
+        }
+    }
+
+    let source = TestSource::default();
+    let (observed, mut readings) = mpsc::unbounded_channel();
+    let xds = XdsServer::builder(Arc::new(source.clone()))
+        .with_callbacks(Observer(source.clone(), observed))
+        .build();
+    source.state().server = Some(xds.clone());
+    let running = Running::start(&xds).await;
+    let mut client = running.connect().await;
+    let (sender, receiver) = requests::<DiscoveryRequest>();
+    let opened = client.stream_aggregated_resources(receiver).await;
+    let mut responses = opened.unwrap().into_inner();
+    sender.send(clusters("n")).await.unwrap();
+
+    for body in [b"1", b"2"] {
+        source.publish(&[("a", body)]);
+        let response = responses.message().await.unwrap().unwrap();
+        sender.send(ack(&response)).await.unwrap();
+        let unsettled = timeout(TOO_LONG, readings.recv()).await.unwrap();
+        assert_eq!(unsettled, Some(vec![0]));
+    }
 }

@@ -8,6 +8,7 @@ use portolan_core::{
     Announced, Delivery, DeliveryOutcome, Node, Peer, Publication, Resource, Settlement, Snapshot,
     Source, StreamError, SubscriptionChange, TypeUrl, View, well_known,
 };
+use portolan_server::XdsServer;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TestSource(Arc<Mutex<State>>);
@@ -21,6 +22,10 @@ pub(crate) struct State {
     pub(crate) events: Vec<String>,
     /// The generations on which views settled, in order.
     pub(crate) settled: Vec<u64>,
+    /// The server whose status the views read when they settle, as a publisher does at the end of its wait.
+    pub(crate) server: Option<XdsServer>,
+    /// The number of unsettled nodes in that status, for each settlement.
+    pub(crate) unsettled_nodes: Vec<usize>,
     pub(crate) opened: u64,
     views: BTreeMap<u64, Waker>,
     to_wake: Vec<Waker>,
@@ -138,6 +143,11 @@ impl View for TestView {
     fn settled(&mut self, settlement: Settlement) {
         let generation = settlement.generation().get();
         self.source.state().settled.push(generation);
+        let server = self.source.state().server.clone();
+        if let Some(server) = server {
+            let unsettled = server.status().unsettled().count();
+            self.source.state().unsettled_nodes.push(unsettled);
+        }
     }
 }
 
