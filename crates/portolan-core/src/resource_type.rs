@@ -103,6 +103,7 @@ pub struct ResourceType {
     on_invalid: OnInvalid,
     draining: Draining,
     nack_reader: Option<NackReader>,
+    claims_rejected_version: bool,
 }
 
 impl ResourceType {
@@ -143,6 +144,7 @@ impl ResourceType {
             on_invalid: OnInvalid::Stop,
             draining: Draining::None,
             nack_reader: None,
+            claims_rejected_version: false,
         }
     }
 
@@ -256,6 +258,12 @@ impl ResourceType {
         self
     }
 
+    /// See [`claims_rejected_version`](Self::claims_rejected_version).
+    const fn with_claims_rejected_version(mut self, on: bool) -> Self {
+        self.claims_rejected_version = on;
+        self
+    }
+
     /// The type URL.
     #[must_use]
     pub const fn url(&self) -> &TypeUrl {
@@ -347,6 +355,14 @@ impl ResourceType {
     pub const fn draining(&self) -> Draining {
         self.draining
     }
+
+    /// Whether the SotW clients of this type reconnect with the version that they received last, even if they NACKed it. Their
+    /// version then proves nothing, so the server always answers their first request.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn claims_rejected_version(&self) -> bool {
+        self.claims_rejected_version
+    }
 }
 
 /// The types of the xDS v3 API.
@@ -411,6 +427,7 @@ pub mod well_known {
                 .with_missing_name(Silent),
             // The rate limit service replaces its whole configuration with each response.
             of(RATE_LIMIT_CONFIG, "RLS", 30)
+                .with_claims_rejected_version(true)
                 .with_unordered(true)
                 .with_sotw_mode(FullState)
                 .with_legacy_wildcard(true),

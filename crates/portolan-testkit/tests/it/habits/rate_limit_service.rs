@@ -44,3 +44,13 @@ fn play(steps: &[Step]) -> Behaviour {
 fn the_record_of_rate_limit_service_is_unchanged() {
     record::compare("rate_limit_service", 200, &histories(), |steps| play(steps));
 }
+
+proptest::proptest! {
+    #![proptest_config(crate::seeded::config(500))]
+
+    #[test]
+    fn c086_the_nack_of_a_rate_limit_service_survives_a_restart(steps in histories()) {
+        let behaviour = play(&steps);
+        proptest::prop_assert!(behaviour.failed.is_zero(), "{}", behaviour.conversation);
+    }
+}
