@@ -50,6 +50,7 @@ pub enum Event {
         wildcard: bool,
     },
     /// A reconnecting client has the current version of all resources that it subscribes to, so the server sends none.
+    /// Except for Envoy, a delta client with a wildcard still gets one empty response.
     Resumed {
         /// The type.
         type_url: TypeUrl,

@@ -21,6 +21,7 @@ pub struct ClientFeatures {
     sotw_heartbeats: bool,
     legacy_wildcard: bool,
     claims_as_subscriptions: bool,
+    awaits_first_response: bool,
     is_envoy: bool,
 }
 
@@ -32,6 +33,7 @@ impl Default for ClientFeatures {
             sotw_heartbeats: false,
             legacy_wildcard: true,
             claims_as_subscriptions: false,
+            awaits_first_response: true,
             is_envoy: false,
         }
     }
@@ -56,6 +58,7 @@ impl ClientFeatures {
             // A gRPC client that unsubscribed from all names reconnects with an empty list.
             legacy_wildcard: !node.user_agent_name().starts_with("gRPC"),
             claims_as_subscriptions: false,
+            awaits_first_response: !is_envoy,
             is_envoy,
         }
     }
@@ -74,6 +77,20 @@ impl ClientFeatures {
     /// needs. Its other claims are resources of a wildcard or of an alias.
     pub(crate) const fn may_lose_claims(self) -> bool {
         !self.is_envoy && !self.claims_as_subscriptions
+    }
+
+    /// Whether the client may wait for a response to a delta wildcard, although it has claimed all resources. ztunnel is ready only
+    /// after its first ACK, and it also claims the valid resources of a response that it has NACKed. Envoy claims only ACKed ones.
+    pub(crate) const fn awaits_first_response(self) -> bool {
+        self.awaits_first_response
+    }
+
+    /// For a simulated Envoy, whose node need not have Envoy's user agent: a delta wildcard with current claims gets no response.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn without_first_response(mut self) -> Self {
+        self.awaits_first_response = false;
+        self
     }
 
     /// Sets whether the client supports TTLs (C-285). Default: `false`.
@@ -201,6 +218,7 @@ mod tests {
             let features = ClientFeatures::of(&announced.iter().fold(node, with));
             let (ttl, wrapper, heartbeats) = can;
             let expected = ClientFeatures {
+                awaits_first_response: agent != "envoy",
                 is_envoy: agent == "envoy",
                 ..ClientFeatures::default()
             }

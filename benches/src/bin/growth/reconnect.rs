@@ -19,7 +19,7 @@ pub(crate) fn run(size: usize) {
     let mut stream = Stream::open(&collection, Variant::Delta);
     let current = request(&CLUSTER, &[], versions(&collection, &CLUSTER));
     count("reconnect: current versions", Growth::Versions, || {
-        stream.tell(current);
+        stream.ask(current)
     });
     invented_versions(size);
     before_clusters(&mut collection);

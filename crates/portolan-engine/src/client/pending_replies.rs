@@ -28,8 +28,9 @@ pub(crate) enum InitialReply {
     Full { resumes: bool },
     /// SotW reconnect with a wildcard and this `version_info`: not at all, if that is still the current version (C-086).
     ResumeVersion(String),
-    /// Delta reconnect with `initial_resource_versions`: with the differences only (C-170).
-    ResumeVersions,
+    /// Delta reconnect with `initial_resource_versions`: with the differences only (C-170). With `even_if_empty`, a wildcard
+    /// gets a response although there are none.
+    ResumeVersions { even_if_empty: bool },
 }
 
 /// Why a name needs a reply.
@@ -86,7 +87,15 @@ impl PendingReplies {
 
     /// Whether the client resumes with `initial_resource_versions`, so that the reply holds only differences.
     pub(crate) fn resumes_versions(&self) -> bool {
-        self.initial == Some(InitialReply::ResumeVersions)
+        matches!(self.initial, Some(InitialReply::ResumeVersions { .. }))
+    }
+
+    /// Whether a delta client waits for a reply to its wildcard, even for an empty one (C-160).
+    pub(crate) fn needs_wildcard_reply(&self) -> bool {
+        match self.initial {
+            Some(InitialReply::ResumeVersions { even_if_empty }) => self.wildcard && even_if_empty,
+            _ => self.wildcard,
+        }
     }
 
     /// Whether this replies to the first request of a client that has resources from an earlier stream (SotW).

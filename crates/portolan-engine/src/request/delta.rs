@@ -9,7 +9,7 @@ use crate::client::{
 };
 use crate::subscription::update::{SubscriptionUpdate, text};
 use crate::transition::Claim;
-use crate::{DeltaRequest, ProtocolError};
+use crate::{ClientFeatures, DeltaRequest, ProtocolError};
 
 pub(super) fn handle(
     client: &mut Client,
@@ -59,9 +59,10 @@ pub(super) fn handle(
             }
         }
         let unacked = client.unacked_of(at).cloned();
+        let features = client.stream.features;
         let state = &mut client.types[at];
         let published = published.and_then(|snapshot| snapshot.set(state.url()));
-        state.start_delta(&versions, published, early, unacked.as_ref())?;
+        state.start_delta(&versions, published, early, unacked.as_ref(), features)?;
     } else {
         state.reply_to_delta(&change);
     }
@@ -126,6 +127,7 @@ impl TypeState {
         published: Option<&ResourceSet>,
         early: EarlyNames,
         unacked: Option<&UnackedResources>,
+        features: ClientFeatures,
     ) -> Result<(), ProtocolError> {
         self.delivered = self.claimed_versions(versions, published, unacked)?;
         let trusts_none =
@@ -133,7 +135,9 @@ impl TypeState {
         let reply = if versions.is_empty() || trusts_none {
             InitialReply::Full { resumes: false }
         } else {
-            InitialReply::ResumeVersions
+            InitialReply::ResumeVersions {
+                even_if_empty: features.awaits_first_response(),
+            }
         };
         self.replies.start(reply, self.subscription.is_wildcard());
         if let EarlyNames::These(names) = early {

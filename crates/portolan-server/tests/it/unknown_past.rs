@@ -75,9 +75,13 @@ async fn a_stream_that_ends_before_the_resend_leaves_the_node_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_clients_get_no_resend() {
+async fn other_clients_get_one_empty_response_and_no_resend() {
     let xds = server();
-    resume(&xds, "another proxy").await.pass(MINUTE).await;
+    let mut client = resume(&xds, "another proxy").await;
+    let response: DeltaDiscoveryResponse = client.message().await;
+    assert!(response.resources.is_empty() && response.removed_resources.is_empty());
+    client.send(&delta_answer(&response, None));
+    client.pass(MINUTE).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,12 @@ pub trait Client: Debug {
     /// The protocol variant that it uses.
     fn variant(&self) -> Variant;
 
+    /// Whether it needs a response to a delta wildcard whose claims are current. A server reads that from a real client's node.
+    #[doc(hidden)]
+    fn awaits_first_response(&self) -> bool {
+        true
+    }
+
     /// A new stream is open. Requests that were queued for the previous one are dropped, and its nonces are void.
     fn handle_connected(&mut self, now: Duration);
 

@@ -60,6 +60,7 @@
 //! | `< EDS n1 [a@2] -[b] ?[c]` | delta: expects resources with their published versions, `removed_resources`, and names without a body; may have a version too |
 //! | `< EDS v1 n2 [a@2~2s] ~[b~4s]` | expects resources with TTLs, and heartbeats with the version that the client has |
 //! | `< EDS v1 n1 [a] ![b:not_found]` | expects `resource_errors`, in either variant; with a message `![b:not_found:text]` |
+//! | `maybe_empty CDS` | delta: accepts silence, or one empty response, which the client ACKs |
 //! | `quiet` | expects no response, and lets the server handle all requests before the next publication. Requests without `quiet` in between are in flight together |
 //! | `wait 5s` | expects no response so far, then lets time pass. Over a network each line takes some milliseconds more |
 //! | `hold`, `release` | the client stops reading, and resumes |

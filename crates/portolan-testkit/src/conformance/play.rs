@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::{Lookup, Resource, ResourceBuilder, Snapshot, TypeUrl};
-use portolan_engine::Event;
+use portolan_engine::{DeltaRequest, Event, Variant};
 
 use super::case::{Script, ScriptLine};
 use super::memory::{StreamMemory, Versions};
@@ -99,6 +99,7 @@ impl<'a> Player<'a> {
                 self.settled = false;
             }
             Step::Receive(expected) => self.receive(expected)?,
+            Step::MaybeEmpty(type_url) => self.maybe_empty(type_url)?,
             Step::Quiet => self.quiet()?,
             Step::Wait(time) => {
                 self.quiet()?;
@@ -275,6 +276,26 @@ impl<'a> Player<'a> {
         Err(format!("received {}", line(&response)))
     }
 
+    /// ACKs the next response if it is an empty one of this type. Any other response is left for the next step.
+    fn maybe_empty(&mut self, type_url: &TypeUrl) -> Result<(), String> {
+        if self.script.variant != Variant::Delta {
+            return Err("only a delta response can be empty without an effect".to_owned());
+        }
+        self.settle_if_due();
+        let waiting = self.waiting.entry(self.stream).or_default();
+        let is_expected =
+            |response: &ReceivedResponse| response.type_url == *type_url && is_empty(response);
+        if !waiting.first().is_some_and(is_expected) {
+            return Ok(());
+        }
+        let mut ack = DeltaRequest::default();
+        ack.type_url = type_url.to_string();
+        ack.nonce = waiting.remove(0).nonce;
+        self.server.send(self.stream, ack.into());
+        self.settle(Duration::ZERO);
+        Ok(())
+    }
+
     /// Checks that no stream has an unexpected response.
     fn quiet(&mut self) -> Result<(), String> {
         if !self.edits.is_empty() {
@@ -315,6 +336,14 @@ impl<'a> Player<'a> {
         }
         Ok(())
     }
+}
+
+fn is_empty(response: &ReceivedResponse) -> bool {
+    response.resources.is_empty()
+        && response.removed.is_empty()
+        && response.missing.is_empty()
+        && response.heartbeats.is_empty()
+        && response.errors.is_empty()
 }
 
 /// A new resource with the same content.

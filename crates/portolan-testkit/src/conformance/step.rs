@@ -24,6 +24,8 @@ pub(super) enum Step {
     Send(RequestSpec),
     /// `<`: expects a response, in this order.
     Receive(Expected),
+    /// `maybe_empty CDS`: accepts no response, or an empty one of this type, which the client ACKs.
+    MaybeEmpty(TypeUrl),
     /// `quiet`: expects no further response.
     Quiet,
     /// `wait 5s`.
@@ -136,6 +138,7 @@ impl Step {
             "unpublish" => Self::Unpublish,
             ">" => Self::Send(RequestSpec::parse(line)?),
             "<" => Self::Receive(Expected::parse(line)?),
+            "maybe_empty" => Self::MaybeEmpty(type_url(line)?),
             "quiet" => Self::Quiet,
             "wait" => Self::Wait(duration(&line.text()?)?),
             "hold" => Self::Read(false),

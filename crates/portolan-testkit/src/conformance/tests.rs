@@ -230,3 +230,16 @@ fn a_server_without_slow_readers_fails_the_runs_that_need_them() {
         assert_eq!(played.is_err(), run.has_slow_reader(), "{run}: {played:?}");
     }
 }
+
+#[test]
+fn maybe_empty_accepts_only_silence_or_an_empty_response_of_its_type() {
+    let resumed = "delta\nput CDS a{}\n> CDS irv[a]\n";
+    assert!(fails(resumed).contains("received on stream 1: CDS {}"));
+    assert_eq!(played(&format!("{resumed}maybe_empty CDS")), Ok(()));
+    let silent = format!("with user_agent=envoy\n{resumed}");
+    assert_eq!(played(&silent), Ok(()));
+    assert_eq!(played(&format!("{silent}maybe_empty CDS")), Ok(()));
+    assert!(fails(&format!("{resumed}maybe_empty LDS")).contains("CDS {}"));
+    assert!(fails("delta\nput CDS a{}\n> CDS\nmaybe_empty CDS").contains("CDS {\"a\"}"));
+    assert!(fails("sotw\npublish\n> CDS []\nmaybe_empty CDS").contains("only a delta"));
+}

@@ -241,7 +241,11 @@ impl<C: Client> Pair<C> {
         let opened = self.source.open(&self.setup.node, &Peer::unknown(), waker);
         let (scope, config) = (self.setup.scope.clone(), Arc::clone(&self.setup.config));
         let mut session = Session::new(self.client.variant(), scope, config);
-        session.set_features((self.setup.features)(&self.setup.node));
+        let mut features = (self.setup.features)(&self.setup.node);
+        if !self.client.awaits_first_response() {
+            features = features.without_first_response();
+        }
+        session.set_features(features);
         session.restore_unacked(std::mem::take(&mut self.unsettled));
         let mut view = opened.expect("the source of a test serves its node");
         view.wake_selectively();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
-use portolan_core::{Snapshot, TypeUrl};
+use portolan_core::{Node, Snapshot, TypeUrl};
 use portolan_engine::{Event, Limits, ProtocolError};
 use portolan_testkit::{
     EnvoyClient, EnvoyMux, GrpcClient, Pair, PlainClient, Setup, TestSource, fixture,
@@ -513,4 +513,30 @@ fn c268_endpoints_are_re_sent_to_a_reconnecting_client_that_requested_listeners_
         "> ACK LDS n1",
         "> ACK EDS n2",
     ]);
+}
+
+#[test]
+fn c180_a_resumed_delta_wildcard_gets_one_empty_response_unless_the_client_is_envoy() {
+    for (agent, responses) in [("", 1), ("envoy", 0)] {
+        let source = TestSource::new();
+        source.put([fixture::static_cluster("a").version("1")]);
+        let setup = Setup::default().with_node(Node::new("n").with_user_agent(agent, "1"));
+        let mut pair = Pair::open(PlainClient::delta(), &source, setup);
+        pair.client.resume(&CLUSTER, [], [("a", "1")]);
+        pair.advance(Duration::from_secs(60));
+        assert_eq!(pair.client.received().len(), responses, "{agent}");
+        for response in pair.client.received() {
+            assert!(response.resources.is_empty() && response.removed.is_empty());
+        }
+        let events = pair.take_events();
+        assert!(
+            events
+                .iter()
+                .any(|event| matches!(event, Event::Resumed { .. }))
+        );
+        assert!(
+            matches!(events.last(), Some(Event::Settled { .. })),
+            "{events:?}"
+        );
+    }
 }

@@ -59,6 +59,16 @@ fn resume_with_response(pair: &mut Pair<PlainClient>, accepted: &Response) -> Ve
     pair.client.received()[before..].to_vec()
 }
 
+/// The number of responses, except for the empty one that confirms the claims of a delta wildcard.
+fn with_effect(responses: &[Response]) -> usize {
+    let has_effect = |response: &&Response| {
+        response.variant == Variant::Sotw
+            || !response.resources.is_empty()
+            || !response.removed.is_empty()
+    };
+    responses.iter().filter(has_effect).count()
+}
+
 #[test]
 fn after_a_nack_the_version_of_a_reconnecting_client_is_not_trusted() {
     for client in [PlainClient::sotw(), PlainClient::delta()] {
@@ -68,7 +78,7 @@ fn after_a_nack_the_version_of_a_reconnecting_client_is_not_trusted() {
         assert_eq!(sent, [1], "{}", pair.transcript());
         // The client accepted this response, so the server trusts its version the next time.
         let again = resume_with_first_response(&mut pair);
-        assert!(again.is_empty(), "{}", pair.transcript());
+        assert_eq!(with_effect(&again), 0, "{}", pair.transcript());
     }
 }
 
@@ -170,7 +180,7 @@ fn responses_to_a_client_that_names(client: PlainClient, second: bool) -> usize 
         source.put([fixture::static_cluster("a")]);
     }
     let named = pair.client.received()[usize::from(second)].clone();
-    resume_with_response(&mut pair, &named).len()
+    with_effect(&resume_with_response(&mut pair, &named))
 }
 
 #[test]

@@ -346,6 +346,10 @@ impl Client for EnvoyClient {
         self.kind.variant()
     }
 
+    fn awaits_first_response(&self) -> bool {
+        false
+    }
+
     fn handle_connected(&mut self, now: Duration) {
         if self.mux.has_requested(&CLUSTER) {
             self.mux.connect(false);

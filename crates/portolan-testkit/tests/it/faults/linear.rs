@@ -94,7 +94,9 @@ fn b15_a_linear_cache_derives_versions_from_content() {
                 }
             }
             pair.drive();
-            assert_eq!(received(&pair), 1 + expected, "revision {revision}");
+            let responses = pair.client.received()[1..].iter();
+            let resent: usize = responses.map(|later| later.resources.len()).sum();
+            assert_eq!(resent, expected, "revision {revision}");
         }
     }
 }

@@ -60,3 +60,13 @@ fn play((on_invalid, steps): &History) -> Behaviour {
 fn the_record_of_ztunnel_is_unchanged() {
     record::compare("ztunnel", 300, &histories(), play);
 }
+
+proptest! {
+    #![proptest_config(crate::seeded::config(1000))]
+
+    #[test]
+    fn c180_a_valid_publication_makes_ztunnel_ready(history in histories()) {
+        let behaviour = play(&history);
+        prop_assert!(behaviour.failed.is_zero(), "{}", behaviour.conversation);
+    }
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{ResourceType, ResourceTypes, SotwMode, TypeUrl};
-use portolan_engine::{DeltaRequest, ErrorDetail, Scope, SotwRequest, Transitions};
+use portolan_engine::{ClientFeatures, DeltaRequest, ErrorDetail, Scope, SotwRequest, Transitions};
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource};
 
@@ -109,6 +109,8 @@ impl Player {
         // The recorded servers sent all types at once, too.
         let config = Setup::default_config().with_transitions(Transitions::Ordered);
         let setup = Setup::default().with_config(config).with_scope(scope);
+        // Each delta trace is from Envoy.
+        let setup = setup.with_features(|node| ClientFeatures::of(node).without_first_response());
         let stream = Stream {
             pair: Pair::open(client.without_acks(), &self.source, setup),
             nonces: BTreeMap::new(),

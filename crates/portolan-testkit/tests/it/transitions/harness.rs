@@ -165,6 +165,10 @@ impl Client for CheckedEnvoy {
         self.envoy.variant()
     }
 
+    fn awaits_first_response(&self) -> bool {
+        false
+    }
+
     fn handle_connected(&mut self, now: Duration) {
         self.envoy.handle_connected(now);
     }

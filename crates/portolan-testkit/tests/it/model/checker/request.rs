@@ -203,8 +203,8 @@ impl Checker {
             ty.required.extend(initial);
         } else {
             ty.answer_all(names.iter().copied());
-            ty.response_required = ty.subscription.wildcard;
         }
+        ty.response_required = ty.subscription.wildcard;
         if at == EDS {
             ty.all_allowed |= children.len() > REMEMBERED;
             for (child, _) in children
