@@ -1,10 +1,10 @@
-//! A client with a wildcard reconnects to a restarted cache.
+//! A client reconnects to a cache whose lookups fail.
 
 use std::time::Duration;
 
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource};
-use portolan_testkit::{Pair, PlainClient, fixture};
+use portolan_testkit::{GrpcClient, Pair, PlainClient, TestSource, fixture};
 
 use super::plane::{Plane, resolution};
 
@@ -78,4 +78,35 @@ fn an_unavailable_name_does_not_stop_the_wildcard_of_a_sotw_client() {
     pair.client.send(request);
     miss_deadline(&mut plane, &mut pair);
     assert_eq!(pair.client.received().len(), 1);
+}
+
+/// gRPC applies the valid resources of a response that it NACKs, and keeps its version. So even the version of this server's last
+/// response does not prove that the client lacks a resource.
+#[test]
+fn a_client_keeps_an_unavailable_listener_that_it_got_from_another_replica() {
+    let mut plane = Plane::new();
+    let mut pair = Pair::new(GrpcClient::new(["reports", "typo"]), &plane.reader);
+    // This client keeps the failed lookups alive.
+    let mut neighbour = Pair::new(PlainClient::sotw(), &plane.reader);
+    neighbour.client.subscribe(&LISTENER, ["reports", "typo"]);
+    miss_deadline(&mut plane, &mut neighbour);
+    pair.drive();
+    assert!(pair.client.listeners().is_empty());
+    let memory = pair.session().expect("a stream").unacked();
+
+    let other = TestSource::new();
+    other.put([
+        fixture::tcp_listener("reports"),
+        fixture::tcp_listener("typo").bad(),
+    ]);
+    pair.connect_to(&other);
+    pair.drive();
+
+    pair.connect_remembering(&plane.reader, memory);
+    pair.advance(Duration::from_secs(60));
+    assert!(
+        pair.client.listeners().contains_key("reports"),
+        "{}",
+        pair.transcript()
+    );
 }

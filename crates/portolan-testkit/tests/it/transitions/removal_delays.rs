@@ -214,3 +214,23 @@ fn a_later_nack_does_not_extend_the_delay_of_a_removal() {
         assert_eq!(nacks(&pair.take_events()), 1);
     }
 }
+
+/// The server cannot tell this cluster from a later one that no old listener names.
+#[test]
+fn an_unknown_listener_keeps_a_cluster_that_was_created_after_the_reconnect() {
+    for kind in EnvoyMux::ALL {
+        let (_, mut pair) = serving(kind, inline(&["a"], "late"));
+        let restarted = TestSource::new();
+        publish(&restarted, inline(&["a"], "a"));
+        pair.connect_to(&restarted);
+        pair.advance(secs(2));
+        publish(&restarted, inline(&["a", "late"], "a"));
+        pair.advance(secs(2));
+
+        // From now on, the draining connections of the old listener have their cluster.
+        pair.client.faults.clear();
+        publish(&restarted, inline(&["a"], "a"));
+        pair.advance(2 * DRAIN);
+        expect_only(&pair, "a");
+    }
+}
