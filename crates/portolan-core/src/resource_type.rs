@@ -25,6 +25,9 @@ pub enum SotwMode {
 #[non_exhaustive]
 pub enum OnInvalid {
     /// It applies all valid resources. After a NACK they are re-sent only together with a correction.
+    ///
+    /// A client that is ready after its first ACK, such as ztunnel, then cannot start while one resource is invalid. With
+    /// [`Stop`](Self::Stop), it gets the valid resources again, and is ready without the invalid one.
     Skip,
     /// It stops at the invalid resource, so that some of the valid ones are not applied. After a NACK the resources are
     /// re-sent in halves until the invalid one is alone in its response (C-197).

@@ -129,9 +129,12 @@ impl ClientFeatures {
     /// Sets whether the names in `initial_resource_versions` count as subscriptions, as they do in Istio. Default: `false`, as in the
     /// specification.
     ///
-    /// Switch it on for a delta client that does not subscribe again after a reconnect, such as Junction, or ztunnel in its
-    /// on-demand mode. Each name that the client claims is then limited, looked up and updated like a subscribed one. A claim
+    /// Switch it on for a delta client that does not subscribe again after a reconnect, such as Junction.
+    /// Each name that the client claims is then limited, looked up and updated like a subscribed one. A claim
     /// neither starts nor ends a wildcard. Envoy does not need the switch, and would cost a subscription for each of its resources.
+    ///
+    /// ztunnel does not need it in its default mode. Its on-demand mode is not supported, because ztunnel then expects resources
+    /// that it has not requested.
     #[must_use]
     pub const fn with_claims_as_subscriptions(mut self, on: bool) -> Self {
         self.claims_as_subscriptions = on;

@@ -1,4 +1,4 @@
-//! A built-in client that subscribes like ztunnel in its on-demand mode, and NACKs like agentgateway.
+//! A built-in client that only claims its names after a reconnect, like Junction, and NACKs like agentgateway.
 
 use portolan::prelude::*;
 use portolan::types::envoy::service::discovery::v3::{
