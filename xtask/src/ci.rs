@@ -57,6 +57,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("long-day", "the gate day for longer, with a new seed and the stated time limits", day::long),
     gate("grpc-go", "grpc-go loses no calls while its configuration changes", grpc::go),
     gate("junction", "junction-core, a delta client, follows changes and survives a restart", crate::clients::junction),
+    gate("tonic-canary", "the example with a tonic-xds client follows its canary", crate::clients::tonic_canary),
     gate("attack", "hostile clients do not affect others", attack::run),
     gate("page", "the fleet page works in a browser", page::run),
     gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),

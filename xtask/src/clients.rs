@@ -11,6 +11,17 @@ use crate::{grpc, program};
 /// A cargo workspace that the gates for each change do not compile.
 pub(crate) const JUNCTION: &str = "tests/clients/junction";
 
+/// The workspace of the example with `tonic-xds`, which the gates for each change do not compile either.
+pub(crate) const TONIC_CANARY: &str = "examples/tonic_canary";
+
+/// Gate: the example runs. It ends with an error if a call fails, or if its client does not follow the weights.
+pub(crate) fn tonic_canary(workspace: &Workspace) -> Result<String> {
+    let manifest = format!("--manifest-path={TONIC_CANARY}/Cargo.toml");
+    let mut cargo = workspace.cargo(["run", "--quiet", "--locked", &manifest, "--target-dir"]);
+    succeed(cargo.arg(workspace.path("target/clients/tonic_canary")))?;
+    Ok(String::new())
+}
+
 /// Gate: `junction-core`, the only client for delta besides Envoy, follows changes.
 pub(crate) fn junction(workspace: &Workspace) -> Result<String> {
     let client = junction_client(workspace)?;

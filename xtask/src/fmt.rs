@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 
-use crate::clients::JUNCTION;
+use crate::clients::{JUNCTION, TONIC_CANARY};
 use crate::lint::WORKSPACES;
 use crate::workspace::{Workspace, succeed};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    for directory in WORKSPACES.into_iter().chain([JUNCTION]) {
+    for directory in WORKSPACES.into_iter().chain([JUNCTION, TONIC_CANARY]) {
         succeed(
             workspace
                 .cargo(["fmt", "--check"])

@@ -7,7 +7,12 @@ use anyhow::{Context, Result, ensure};
 use crate::workspace::Workspace;
 
 const MANIFESTS: [&str; 2] = ["Cargo.toml", "adapters/Cargo.toml"];
-const LOCK_FILES: [&str; 3] = ["Cargo.lock", "adapters/Cargo.lock", "fuzz/Cargo.lock"];
+const LOCK_FILES: [&str; 4] = [
+    "Cargo.lock",
+    "adapters/Cargo.lock",
+    "examples/tonic_canary/Cargo.lock",
+    "fuzz/Cargo.lock",
+];
 
 /// The version of a package that belongs to neither workspace.
 const UNVERSIONED: &str = "0.0.0";
