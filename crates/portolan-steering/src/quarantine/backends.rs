@@ -5,6 +5,8 @@
 //! client ACKs the new route and keeps its old listener. The quarantine therefore sends such a unit undivided. The same applies if the
 //! change deletes `blue`: the quarantine could keep its cluster, but not its pods.
 
+use std::collections::{BTreeSet, HashMap};
+
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};
 use portolan_references::Moves;
@@ -36,6 +38,9 @@ impl Withholding<'_> {
             assignment.is_some_and(|assignment| assignment.facts(references).is_empty())
         };
         let withheld = Pieces::new(self.result, self.target, references);
+        let reverse = Pieces::new(self.target, self.result, references);
+        // One route configuration can use all backends, so its versions are compared only once.
+        let mut stranded_by_user = HashMap::new();
         for backend in withheld.backends_below_changes() {
             let is_deleted = self.is_deleted(backend, model, references);
             let is_empty = backend.type_url == ENDPOINT && is_empty_in(model, &backend.name);
@@ -43,17 +48,23 @@ impl Withholding<'_> {
                 continue;
             }
             let mut users = withheld.old_users([backend.clone()]);
+            // A client keeps the old version of a NACKed resource with a plain server too.
+            users.retain(|user| user.type_url != *self.nacked);
             if is_deleted {
-                users.retain(|user| self.has_better_version(user, &backend.name, references));
+                users.retain(|user| {
+                    let stranded = stranded_by_user
+                        .entry(user.clone())
+                        .or_insert_with(|| self.stranded_clusters(user, references));
+                    stranded
+                        .as_ref()
+                        .is_some_and(|clusters| !clusters.contains(&backend.name))
+                });
             } else if is_empty_in(self.fallback, &backend.name) {
                 // A service that is scaled to zero in both versions is no reason, unless the change moves away from it.
-                let reverse = Pieces::new(self.target, self.result, references);
                 let new_users = reverse.old_users([backend.clone()]);
                 users.retain(|user| !new_users.contains(user));
             }
-            // A client keeps the old version of a NACKed resource with a plain server too.
-            users.retain(|user| user.type_url != *self.nacked);
-            if !users.is_disjoint(&withheld.differences_for(backend)) {
+            if !users.is_empty() && !users.is_disjoint(&withheld.differences_for(backend)) {
                 return true;
             }
         }
@@ -69,29 +80,32 @@ impl Withholding<'_> {
         backend.type_url == CLUSTER || users.next().is_some()
     }
 
-    /// Whether the new version of a resource can serve the requests that its old one sends to a deleted cluster. A move to an invalid
-    /// cluster usually deletes the old one, which may still work. Neither does the removal of the resource itself help a request.
-    fn has_better_version(
+    /// The clusters whose requests the new version of a resource moves only to withheld clusters. Such a move usually deletes the old
+    /// cluster, which may still work, so the old version is no worse. For any other deleted cluster, the new version is better: it
+    /// reaches a valid cluster, or it blocks or deletes the routes.
+    ///
+    /// `None` if a version is missing, because the removal of the resource helps no request.
+    fn stranded_clusters(
         &self,
         user: &Piece,
-        deleted: &Name,
         references: &dyn References,
-    ) -> bool {
-        let (Some(old), Some(new)) = (version(self.result, user), version(self.target, user))
-        else {
-            return false;
-        };
+    ) -> Option<BTreeSet<Name>> {
+        let old = version(self.result, user)?;
+        let new = version(self.target, user)?;
         let is_withheld = |cluster: &Name| {
             let cluster = Piece::whole(&CLUSTER, cluster.clone());
             version(self.result, &cluster).is_none() && version(self.target, &cluster).is_some()
         };
-        let mut shifts = Moves::between(old, new, references).shifts;
-        shifts.retain(|shift| shift.losing.contains(deleted));
-        let reaches_valid_cluster = shifts
-            .iter()
-            .any(|shift| !shift.gaining.iter().all(is_withheld));
-        // Without a shift, the change blocks or deletes the routes to the cluster.
-        shifts.is_empty() || reaches_valid_cluster
+        let mut moved_to_withheld = BTreeSet::new();
+        let mut moved_to_valid = BTreeSet::new();
+        for shift in Moves::between(old, new, references).shifts {
+            if shift.gaining.iter().all(is_withheld) {
+                moved_to_withheld.extend(shift.losing);
+            } else {
+                moved_to_valid.extend(shift.losing);
+            }
+        }
+        Some(&moved_to_withheld - &moved_to_valid)
     }
 }
 

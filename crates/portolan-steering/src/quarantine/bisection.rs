@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use super::piece_index::PieceIndex;
 use super::stored_piece::StoredPiece;
 use super::suspects::MAX_PER_NODE;
 
@@ -61,16 +62,11 @@ impl Search {
     /// Notes pieces that changed during the search. A piece that already has a place keeps it, and is tried in its new version.
     pub(super) fn add(&mut self, mut changed: Vec<StoredPiece>) {
         let withheld = self.withheld();
-        changed.retain(|piece| {
-            !self.trying.contains(piece) && !withheld.iter().any(|unit| unit.contains(piece))
-        });
-        let is_late = |piece: &StoredPiece| {
-            let open = self.trying.iter().chain(self.untried.iter().flatten());
-            let mut beside = open.filter(|other| other.name == piece.name).peekable();
-            let has_only_hosts_beside =
-                beside.peek().is_some() && beside.all(|other| other.host.is_some());
-            piece.host.is_some() && has_only_hosts_beside
-        };
+        let withheld = PieceIndex::new(&withheld);
+        let trying = PieceIndex::new(&self.trying);
+        changed.retain(|piece| !trying.has(piece) && !withheld.covers(piece));
+        let open = PieceIndex::new(self.trying.iter().chain(self.untried.iter().flatten()));
+        let is_late = |piece: &StoredPiece| open.has_only_hosts_beside(piece);
         let (late, others): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_late);
         self.late.extend(late);
         self.trying.extend(others);

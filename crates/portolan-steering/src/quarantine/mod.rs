@@ -5,6 +5,7 @@ mod backends;
 mod bisection;
 #[cfg(test)]
 mod golden;
+mod piece_index;
 mod probe;
 mod stored_piece;
 mod suspects;

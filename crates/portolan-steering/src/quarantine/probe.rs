@@ -22,6 +22,7 @@ use std::time::Duration;
 use portolan_core::{References, Snapshot, TypeUrl};
 
 use super::bisection::{Search, SearchState};
+use super::piece_index::PieceIndex;
 use super::stored_piece::StoredPiece;
 use super::units::withhold;
 use crate::configuration::{STEERED, set_of};
@@ -92,13 +93,11 @@ impl Probe {
         let changed = |url, from, to| StoredPiece::changed(&set_of(to, url), &set_of(from, url));
         let mut replaced = STEERED.iter().flat_map(|url| changed(url, new, old));
         let withheld = self.withheld();
+        let withheld = PieceIndex::new(&withheld);
+        let invalid = self.invalid().iter().map(|(piece, _)| piece);
+        let excluded = PieceIndex::new(invalid.chain(&self.postponed));
         let ends_search = |replaced: StoredPiece| {
-            let invalid = self.invalid().iter().map(|(piece, _)| piece);
-            let is_inside = |piece: &StoredPiece| *piece != replaced && replaced.contains(piece);
-            invalid
-                .chain(&self.postponed)
-                .any(|piece| piece.overlaps(&replaced))
-                || withheld.iter().any(is_inside)
+            excluded.overlaps(&replaced) || withheld.has_host_inside(&replaced)
         };
         if replaced.any(ends_search) {
             self.state = SearchState::Failed;

@@ -41,12 +41,6 @@ impl StoredPiece {
         self.piece().overlaps(&other.piece())
     }
 
-    /// Whether the other piece is this one, or one of its virtual hosts.
-    pub(super) fn contains(&self, other: &Self) -> bool {
-        (&self.type_url, &self.name) == (&other.type_url, &other.name)
-            && (self.host.is_none() || self.host == other.host)
-    }
-
     /// The pieces that are new or changed in `new`, sorted. If the other fields of a route configuration changed, its virtual hosts
     /// are no pieces of their own, because these fields can have the rules that protect them.
     pub(crate) fn changed(new: &ResourceSet, old: &ResourceSet) -> Vec<Self> {

@@ -1,4 +1,6 @@
-use portolan_core::well_known::{LISTENER, ROUTE};
+use std::time::Duration;
+
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Snapshot, TypeUrl};
 use portolan_references::EnvoyReferences;
 use portolan_references::pieces::Piece;
@@ -9,7 +11,9 @@ use prost::Message;
 use super::bisection::{Search, SearchState};
 use super::stored_piece::StoredPiece;
 use super::units::withhold;
+use super::{Probe, Withholding};
 use crate::configuration::set_of;
+use crate::growth::{allocations, assert_linear, gateway};
 
 /// Virtual hosts with their domains and clusters.
 fn routes(hosts: &[(&str, &str, &str)]) -> Snapshot {
@@ -67,7 +71,7 @@ fn a_withheld_virtual_host_keeps_its_cluster_while_others_change() {
     let expected = routes(&[("a", "a", "a1"), ("b", "b", "b2")]);
     assert_withheld(&old, &new, host("a"), &expected);
     let cluster = StoredPiece {
-        type_url: portolan_core::well_known::CLUSTER.to_string(),
+        type_url: CLUSTER.to_string(),
         name: "a2".to_owned(),
         host: None,
     };
@@ -278,4 +282,89 @@ fn each_request_meets_the_virtual_host_of_the_old_or_the_new_configuration() {
         );
     }
     assert!(divided > 100, "only {divided} changes were divided");
+}
+
+fn changed(url: &TypeUrl, old: &Snapshot, new: &Snapshot) -> Vec<StoredPiece> {
+    StoredPiece::changed(&set_of(new, url), &set_of(old, url))
+}
+
+/// The cost of the proof that a probe without any change of the NACKed type fails no request.
+fn cost_of_first_probe(fallback: &Snapshot, target: &Snapshot, nacked: &TypeUrl) -> u64 {
+    let references = EnvoyReferences::default();
+    let result = &withhold(
+        target,
+        fallback,
+        changed(nacked, fallback, target),
+        &references,
+    );
+    let withholding = Withholding {
+        fallback,
+        target,
+        result,
+        nacked,
+    };
+    allocations(|| assert!(!withholding.reaches_empty_backend(target, &references)))
+}
+
+#[test]
+fn a_probe_is_linear_if_all_clusters_are_renamed() {
+    for nacked in [CLUSTER, ROUTE] {
+        assert_linear(|size| {
+            cost_of_first_probe(
+                &gateway(size, "blue", 1),
+                &gateway(size, "green", 1),
+                &nacked,
+            )
+        });
+    }
+}
+
+#[test]
+fn a_probe_is_linear_if_all_hosts_leave_clusters_without_endpoints() {
+    assert_linear(|size| {
+        let old = gateway(size, "blue", 0);
+        let new = old.with_sets([(ROUTE, set_of(&gateway(size, "green", 1), &ROUTE))]);
+        cost_of_first_probe(&old, &new, &ROUTE)
+    });
+}
+
+#[test]
+fn a_change_of_all_hosts_during_a_search_is_linear() {
+    assert_linear(|size| {
+        let acked = gateway(size, "blue", 1);
+        let nacked = gateway(size, "green", 1);
+        let next = nacked.with_sets([(ROUTE, set_of(&gateway(size, "red", 1), &ROUTE))]);
+        let hosts = changed(&ROUTE, &acked, &nacked);
+        let postponed = changed(&CLUSTER, &acked, &nacked);
+        let mut probe = Probe::new(ROUTE, acked, hosts, |_| false, postponed, Duration::ZERO);
+        let cost = allocations(|| probe.target_changed(&nacked, &next));
+        assert_eq!(probe.state(), SearchState::Continues);
+        cost
+    });
+}
+
+#[test]
+fn a_deleted_cluster_prevents_a_probe_if_one_of_its_routes_moves_to_a_valid_cluster() {
+    let old = routes(&[
+        ("a", "a", "deleted"),
+        ("b", "b", "deleted"),
+        ("c", "c", "valid"),
+    ]);
+    for (cluster, expected) in [("withheld", false), ("valid", true)] {
+        let new = routes(&[
+            ("a", "a", "withheld"),
+            ("b", "b", cluster),
+            ("c", "c", "valid"),
+        ]);
+        let withholding = Withholding {
+            fallback: &old,
+            target: &new,
+            result: &old,
+            nacked: &CLUSTER,
+        };
+        assert_eq!(
+            withholding.reaches_empty_backend(&new, &EnvoyReferences::default()),
+            expected
+        );
+    }
 }

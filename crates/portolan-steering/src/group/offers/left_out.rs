@@ -12,7 +12,7 @@ use crate::configuration::{ConfigId, set_of};
 use crate::group::state::GroupState;
 use crate::group::state::variants::{LeftOut, Variant};
 use crate::group::stream::Stream;
-use crate::group::stream::claims::AtClient;
+use crate::group::stream::claims::{AtClient, may_have_any};
 
 /// The variant of a configuration for one stream, or `None` if this replica does not have the configuration.
 pub(crate) fn variant_for_stream(
@@ -31,8 +31,10 @@ pub(crate) fn variant_for_stream(
     let uses_left_out = match stream.uses_left_out {
         Some((content, uses)) if content == variant.content => uses,
         _ => {
-            let mut pieces = variant.left_out.iter();
-            pieces.any(|piece| may_use(stream, piece, &variant.snapshot, archive))
+            let mut by_type = variant
+                .left_out
+                .chunk_by(|one, other| one.type_url == other.type_url);
+            by_type.any(|pieces| may_use(stream, pieces, &variant.snapshot, archive))
         }
     };
     stream.uses_left_out = Some((variant.content, uses_left_out));
@@ -42,20 +44,23 @@ pub(crate) fn variant_for_stream(
     Some(variant)
 }
 
-/// Whether a client may have some version of a piece that the snapshot `without` lacks.
-fn may_use(stream: &Stream, piece: &Piece, without: &Snapshot, archive: &Archive) -> bool {
-    let url = &piece.type_url;
+/// Whether a client may have some version of a piece that the snapshot `without` lacks. `pieces` has one type, and is not empty.
+fn may_use(stream: &Stream, pieces: &[Piece], without: &Snapshot, archive: &Archive) -> bool {
+    let url = &pieces[0].type_url;
     // An ACK on this stream is newer than the claim.
     if let Some(acked) = stream.acks.last()
         && acked.subscriptions.has_type(url)
     {
-        let at_client = AtClient::in_set(&set_of(&acked.snapshot, url), &piece.name);
-        let is_received = matches!(&at_client, AtClient::Known(resource) if acked.subscriptions.includes(resource));
-        return is_received && at_client.may_include(piece);
+        let set = set_of(&acked.snapshot, url);
+        return may_have_any(pieces, |name| match set.get(name) {
+            Some(resource) if acked.subscriptions.includes(resource) => {
+                AtClient::Known(resource.clone())
+            }
+            _ => AtClient::Missing,
+        });
     }
     // The client may have got the quarantined set from another replica.
     let mut sets = archive.sets(url);
     sets.push(set_of(without, url));
-    let at_client = stream.claims.resource(url, &piece.name, &sets);
-    at_client.may_include(piece)
+    stream.claims.may_include(url, pieces, &sets)
 }

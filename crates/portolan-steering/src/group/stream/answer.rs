@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use portolan_core::well_known::SECRET;
 use portolan_core::{DeliveryRecord, Name, References, Resource, Snapshot, TurnEnd, TypeUrl};
@@ -60,24 +60,41 @@ pub(crate) fn broken_secrets(record: &DeliveryRecord) -> Vec<BrokenSecret> {
 pub(crate) fn replacing_secret(
     turn: &TurnEnd<'_>,
     base: &Snapshot,
-    never_served: &[Name],
+    never_served: &BTreeSet<Name>,
     references: &dyn References,
 ) -> Option<BrokenSecret> {
-    for broken in broken_secrets(turn.record?) {
+    let broken = broken_secrets(turn.record?);
+    first_replacing(broken, base, turn.loaded, never_served, references)
+}
+
+fn first_replacing(
+    secrets: Vec<BrokenSecret>,
+    base: &Snapshot,
+    loaded: &Snapshot,
+    never_served: &BTreeSet<Name>,
+    references: &dyn References,
+) -> Option<BrokenSecret> {
+    // One listener can use all secrets, so its versions are compared only once.
+    let mut compared = HashMap::new();
+    for broken in secrets {
         let (BrokenSecret::Nacked(name) | BrokenSecret::Missing(name)) = broken.clone();
-        for user in turn.loaded.referrers(references, &SECRET, &name) {
+        for user in loaded.referrers(references, &SECRET, &name) {
             if !STEERED.contains(user.type_url()) {
                 continue;
             }
             let Some(old_user) = base.lookup(user.type_url(), user.name()).present() else {
                 continue;
             };
-            let old = secrets_of(old_user, references);
-            let new = secrets_of(user.resource(), references);
-            let has_left_served = old
-                .difference(&new)
-                .any(|left| !never_served.contains(left));
-            if has_left_served && !old.contains(&name) {
+            let key = (old_user.type_url(), old_user.name());
+            let (old, has_left_served) = compared.entry(key).or_insert_with(|| {
+                let old = secrets_of(old_user, references);
+                let new = secrets_of(user.resource(), references);
+                let has_left_served = old
+                    .difference(&new)
+                    .any(|left| !never_served.contains(left));
+                (old, has_left_served)
+            });
+            if *has_left_served && !old.contains(&name) {
                 return Some(broken);
             }
         }
@@ -87,4 +104,53 @@ pub(crate) fn replacing_secret(
 
 fn secrets_of(resource: &Resource, references: &dyn References) -> BTreeSet<Name> {
     BTreeSet::from_iter(resource.facts(references).references_to(&SECRET).cloned())
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_references::EnvoyReferences;
+    use portolan_resources::build::FilterChainExt;
+    use portolan_resources::{AddTyped, build};
+
+    use super::*;
+    use crate::growth::{allocations, assert_linear};
+
+    fn listener_with(secrets: &[Name]) -> Snapshot {
+        let manager = build::http_connection_manager("routes");
+        let chains = secrets.iter().map(|secret| {
+            build::http_filter_chain(&manager).with_tls(&build::downstream_tls(secret.as_str()))
+        });
+        let mut out = Snapshot::builder();
+        out.add(&build::listener(
+            "ingress",
+            ([127, 0, 0, 1], 443).into(),
+            chains,
+        ))
+        .unwrap();
+        out.build()
+    }
+
+    #[test]
+    fn many_missing_secrets_share_one_comparison_of_their_listener() {
+        assert_linear(|size| {
+            let names: Vec<Name> = (0..=size).map(|number| number.to_string().into()).collect();
+            let base = listener_with(&names[..size]);
+            let loaded = listener_with(&names[1..]);
+            let missing = names[1..].iter().cloned().map(BrokenSecret::Missing);
+            let references = EnvoyReferences::default();
+            let find = || {
+                let found = first_replacing(
+                    missing.clone().collect(),
+                    &base,
+                    &loaded,
+                    &BTreeSet::new(),
+                    &references,
+                );
+                assert!(matches!(found, Some(BrokenSecret::Missing(name)) if name == names[size]));
+            };
+            // The first call reads the references, which would hide the cost of the comparisons.
+            find();
+            allocations(find)
+        });
+    }
 }

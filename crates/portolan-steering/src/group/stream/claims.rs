@@ -4,7 +4,7 @@
 //! has a set with this version, the claim becomes that set, and the group knows each listener of the client. Otherwise the client
 //! may have any listener. A client that reports no version of a type has no claim for it, and counts as having none of its resources.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use portolan_core::internal::ReportedVersions;
@@ -83,27 +83,32 @@ impl Claims {
         self.by_type.iter()
     }
 
-    /// The client's version of a resource. `sets` are those of its type that the client may have got.
-    pub(crate) fn resource(&self, url: &TypeUrl, name: &str, sets: &[ResourceSet]) -> AtClient {
+    /// Whether the client may have one of these pieces of a type. `sets` are those of the type that the client may have got.
+    pub(crate) fn may_include(
+        &self,
+        url: &TypeUrl,
+        pieces: &[Piece],
+        sets: &[ResourceSet],
+    ) -> bool {
+        let is_in = |set: &ResourceSet| may_have_any(pieces, |name| AtClient::in_set(set, name));
         match self.by_type.get(url) {
-            None => AtClient::Missing,
-            Some(Claim::Set(set)) => AtClient::in_set(set, name),
-            Some(claim @ Claim::Version(_)) => match sets.iter().find(|set| claim.is_all_of(set)) {
-                Some(set) => AtClient::in_set(set, name),
-                None => AtClient::Unknown,
-            },
+            None => false,
+            Some(Claim::Set(set)) => is_in(set),
+            Some(claim @ Claim::Version(_)) => sets
+                .iter()
+                .find(|set| claim.is_all_of(set))
+                .is_none_or(is_in),
             Some(Claim::Resources(versions)) => {
-                let claimed = versions.iter().find(|(other, _)| other == name.as_bytes());
-                let Some((_, version)) = claimed else {
-                    return AtClient::Missing;
-                };
-                let mut known = sets.iter().filter_map(|set| set.get(name));
-                match known.find(|resource| has_version(resource, version)) {
-                    Some(resource) => AtClient::Known(resource.clone()),
-                    None => AtClient::Unknown,
+                let mut by_name = HashMap::new();
+                for (name, version) in versions {
+                    by_name.entry(&name[..]).or_insert(version);
                 }
+                may_have_any(pieces, |name| match by_name.get(name.as_bytes()) {
+                    Some(version) => AtClient::with_version(sets, name, version),
+                    None => AtClient::Missing,
+                })
             }
-            Some(Claim::Unknown) => AtClient::Unknown,
+            Some(Claim::Unknown) => true,
         }
     }
 }
@@ -136,25 +141,71 @@ impl Claim {
 }
 
 impl AtClient {
-    pub(crate) fn in_set(set: &ResourceSet, name: &str) -> Self {
+    fn in_set(set: &ResourceSet, name: &str) -> Self {
         match set.get(name) {
             Some(resource) => Self::Known(resource.clone()),
             None => Self::Missing,
         }
     }
 
-    /// Whether the client may have a piece of the resource, in any version.
-    pub(crate) fn may_include(&self, piece: &Piece) -> bool {
-        match self {
-            Self::Missing => false,
-            Self::Known(resource) => {
-                piece.member.is_none() || Piece::members(resource).contains(piece)
-            }
-            Self::Unknown => true,
+    fn with_version(sets: &[ResourceSet], name: &str, version: &[u8]) -> Self {
+        let mut known = sets.iter().filter_map(|set| set.get(name));
+        match known.find(|resource| has_version(resource, version)) {
+            Some(resource) => Self::Known(resource.clone()),
+            None => Self::Unknown,
         }
     }
+
+    /// Whether the client may have one of these pieces of the resource.
+    fn may_include(&self, pieces: &[Piece]) -> bool {
+        let resource = match self {
+            Self::Missing => return false,
+            Self::Unknown => return true,
+            Self::Known(resource) => resource,
+        };
+        if pieces.iter().any(|piece| piece.member.is_none()) {
+            return true;
+        }
+        let members: HashSet<_> = Piece::members(resource).into_iter().collect();
+        pieces.iter().any(|piece| members.contains(piece))
+    }
+}
+
+/// Whether a client may have any version of one of these pieces, which have one type. Adjacent pieces of a resource share one
+/// reading of its members.
+pub(crate) fn may_have_any(pieces: &[Piece], at_client: impl Fn(&str) -> AtClient) -> bool {
+    let mut by_resource = pieces.chunk_by(|one, other| one.name == other.name);
+    by_resource.any(|pieces| at_client(&pieces[0].name).may_include(pieces))
 }
 
 fn has_version(resource: &Resource, version: &[u8]) -> bool {
     resource.version().as_str().as_bytes() == version
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::well_known::ROUTE;
+
+    use super::*;
+    use crate::configuration::set_of;
+    use crate::growth::{allocations, assert_linear, gateway};
+
+    #[test]
+    fn many_left_out_hosts_share_one_reading_of_the_claimed_routes() {
+        assert_linear(|size| {
+            let sets = [set_of(&gateway(size, "blue", 1), &ROUTE)];
+            let routes = sets[0].get("routes").unwrap();
+            let versions = [(
+                Bytes::from("routes"),
+                Bytes::from(routes.version().to_string()),
+            )];
+            let mut claims = Claims::default();
+            claims.add(ROUTE, Some(ReportedVersions::OfResources(&versions)));
+            let host = |number| Piece::of(routes).with_member(format!("host-{number}"));
+            let mut left_out: Vec<_> = (size..2 * size).map(host).collect();
+            assert!(!claims.may_include(&ROUTE, &left_out, &sets));
+            left_out.push(host(0));
+            allocations(|| assert!(claims.may_include(&ROUTE, &left_out, &sets)))
+        });
+    }
 }

@@ -123,9 +123,9 @@ pub(crate) struct SubscribedChanges {
 #[derive(Debug, Default)]
 pub(crate) struct MissingSecrets {
     /// With the loaded configuration.
-    now: Vec<Name>,
+    now: BTreeSet<Name>,
     /// With the configuration before it.
-    pub(crate) before: Vec<Name>,
+    pub(crate) before: BTreeSet<Name>,
 }
 
 impl Stream {
