@@ -7,10 +7,12 @@ use portolan::core::ResourceBuilder;
 use portolan::prelude::build::SharedVirtualHost;
 use portolan::prelude::*;
 use portolan::types::envoy::config::cluster::v3::Cluster;
+use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::envoy::config::listener::v3::Listener;
-use portolan::types::envoy::config::route::v3::VirtualHost;
+use portolan::types::envoy::config::route::v3::{RouteConfiguration, Vhds, VirtualHost};
+use prost::Message;
 
-use crate::{cluster, resource_name};
+use crate::{assignment, cluster, resource_name};
 
 /// The number of services at the start.
 pub const SERVICES: usize = 2000;
@@ -22,6 +24,12 @@ pub const EDITED: usize = 1;
 const SUBSCRIBERS: usize = 1000;
 /// The number of services that can be added later. All sidecars get them.
 pub const MAX_ADDED: usize = 20;
+/// The service of a gateway whose route moves to new clusters.
+pub const MOVED: usize = 2;
+/// The number of such moves that a server can make.
+pub const MAX_MOVES: usize = 40;
+/// The clusters of the moves have the numbers from this one on.
+const FIRST_TARGET: usize = SERVICES + MAX_ADDED;
 /// The name of each sidecar's route configuration.
 pub const ROUTES: &str = "routes";
 /// The port of the endpoints in revision 0. Each revision adds one.
@@ -33,7 +41,7 @@ pub const ROUTE_EDIT: usize = 100_000;
 
 /// The name of each service. A real model has them as strings too, so no server formats them for each group.
 pub static NAMES: LazyLock<Vec<String>> =
-    LazyLock::new(|| (0..SERVICES + MAX_ADDED).map(resource_name).collect());
+    LazyLock::new(|| (0..FIRST_TARGET + MAX_MOVES).map(resource_name).collect());
 
 /// The kind of fleet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +51,8 @@ pub enum Layout {
     Mesh,
     /// Each group has all services.
     Gateway,
+    /// A gateway in which each virtual host is a resource of its own.
+    Vhds,
 }
 
 impl Layout {
@@ -54,7 +64,7 @@ impl Layout {
         let others = (0..).map(move |step| 3 + (group * 37 + step * stride) % OTHERS);
         let (selected, of_all_groups) = match self {
             Self::Mesh => (100, SERVICES..services),
-            Self::Gateway => (0, 0..services),
+            Self::Gateway | Self::Vhds => (0, 0..services),
         };
         [COMMON, EDITED + usize::from(group >= SUBSCRIBERS)]
             .into_iter()
@@ -66,8 +76,62 @@ impl Layout {
     /// Whether a group has the service [`EDITED`].
     #[must_use]
     pub fn has_edited(self, group: usize) -> bool {
-        self == Self::Gateway || group < SUBSCRIBERS
+        self != Self::Mesh || group < SUBSCRIBERS
     }
+}
+
+/// The changes of the routes so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RouteChanges {
+    /// The changes of all routes.
+    pub(crate) revision: usize,
+    /// The edits of the route to [`COMMON`].
+    pub(crate) edits: usize,
+    /// The moves of the route of [`MOVED`].
+    pub(crate) moves: usize,
+}
+
+impl RouteChanges {
+    /// The number of the cluster to which the route of a service leads.
+    pub(crate) fn cluster_of(self, index: usize) -> usize {
+        if index == MOVED {
+            target_of_move(self.moves)
+        } else {
+            index
+        }
+    }
+
+    pub(crate) fn virtual_host(self, index: usize) -> VirtualHost {
+        let mut timeout = TIMEOUT + self.revision;
+        if index == COMMON {
+            timeout += self.edits * ROUTE_EDIT;
+        }
+        let name = resource_name(index);
+        let route = build::prefix_route("/", &NAMES[self.cluster_of(index)])
+            .with_timeout(Duration::from_secs(timeout as u64));
+        build::virtual_host(&name, [&name], [route])
+    }
+
+    /// The virtual hosts of all services, by their numbers.
+    pub(crate) fn shared_hosts(self, services: usize) -> Arc<[SharedVirtualHost]> {
+        let hosts = (0..services).map(|index| self.virtual_host(index));
+        hosts.map(|host| SharedVirtualHost::new(&host)).collect()
+    }
+}
+
+/// The number of the cluster of [`MOVED`] after this number of moves.
+#[must_use]
+pub fn target_of_move(moves: usize) -> usize {
+    if moves == 0 {
+        MOVED
+    } else {
+        FIRST_TARGET + moves - 1
+    }
+}
+
+/// Whether [`MOVED`] uses the cluster with this number at some time.
+pub(crate) fn is_target(cluster: usize) -> bool {
+    cluster == MOVED || cluster >= FIRST_TARGET
 }
 
 /// The number of the service with this name.
@@ -87,25 +151,35 @@ pub fn service(index: usize) -> Cluster {
     }
 }
 
-/// The virtual host of a service, with this revision of the routes.
-#[must_use]
-pub fn virtual_host(index: usize, revision: usize) -> VirtualHost {
-    let (name, timeout) = (resource_name(index), (TIMEOUT + revision) as u64);
-    let route = build::prefix_route("/", &name).with_timeout(Duration::from_secs(timeout));
-    build::virtual_host(&name, [&name], [route])
+/// The assignment of a service. Without a revision, it is empty.
+pub(crate) fn endpoints(index: usize, revision: Option<usize>) -> ClusterLoadAssignment {
+    match revision {
+        Some(revision) => assignment(index, revision),
+        None => build::assignment(resource_name(index), []),
+    }
 }
 
-/// The virtual hosts of all services, by their numbers, after this number of `edits` of one route.
-#[must_use]
-pub fn shared_hosts(services: usize, revision: usize, edits: usize) -> Arc<[SharedVirtualHost]> {
-    let hosts = (0..services).map(|index| match index {
-        COMMON => virtual_host(index, revision + edits * ROUTE_EDIT),
-        _ => virtual_host(index, revision),
+/// The route configuration of [`Layout::Vhds`].
+pub(crate) fn routes_with_vhds() -> RouteConfiguration {
+    let mut routes = build::route_configuration(ROUTES, []);
+    routes.vhds = Some(Vhds {
+        config_source: Some(build::ads()),
     });
-    hosts.map(|host| SharedVirtualHost::new(&host)).collect()
+    routes
 }
 
-/// The route configuration of a group, with its selection of [all hosts](shared_hosts).
+/// A virtual host of [`Layout::Vhds`], which each proxy gets without a request for its name.
+pub(crate) fn discovered_host(mut host: VirtualHost) -> ResourceBuilder {
+    host.name = format!("{ROUTES}/{}", host.name);
+    Resource::builder(
+        well_known::VIRTUAL_HOST,
+        host.name.as_str(),
+        host.encode_to_vec(),
+    )
+    .on_demand(false)
+}
+
+/// The route configuration of a group, with its selection of the hosts of all services.
 pub fn routes_of(layout: Layout, group: usize, hosts: &[SharedVirtualHost]) -> ResourceBuilder {
     let own_hosts = layout
         .services_of(group, hosts.len())

@@ -9,6 +9,8 @@ const VERSION: usize = 1;
 const RESOURCE: usize = 2;
 const TYPE_URL: usize = 4;
 const NONCE: usize = 5;
+/// In SotW, this field identifies the control plane instead.
+const REMOVED: usize = 6;
 
 const RESOURCE_KEY: u8 = 2 << 3 | 2;
 const GRPC_HEADER: usize = 5;
@@ -28,6 +30,8 @@ pub struct Response {
     pub(crate) nonce: String,
     /// The encoded resources, if the client [keeps them](crate::ProxyStream::keep_bodies).
     pub bodies: Vec<Vec<u8>>,
+    /// The removed names, if the client keeps the resources. It has a meaning only in delta.
+    pub(crate) removed: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -122,6 +126,9 @@ impl ResponseReader {
             Position::Key => Position::Length { field: value >> 3 },
             Position::Length { field } => {
                 self.current.resources += usize::from(field == RESOURCE);
+                if field == REMOVED && self.keeps_bodies {
+                    self.current.removed.push(String::new());
+                }
                 Position::Content { field, left: value }
             }
             _ => Position::Key,
@@ -135,6 +142,11 @@ impl ResponseReader {
             VERSION => response.version.extend(ascii),
             TYPE_URL => response.type_url.extend(ascii),
             NONCE => response.nonce.extend(ascii),
+            REMOVED => {
+                if let Some(name) = response.removed.last_mut() {
+                    name.extend(ascii);
+                }
+            }
             RESOURCE if self.keeps_bodies => {
                 response.bodies.resize(response.resources, Vec::new());
                 response.bodies[response.resources - 1].extend(content);

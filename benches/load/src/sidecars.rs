@@ -1,13 +1,13 @@
 //! Clients that subscribe and reconnect like an Envoy in the [mesh or the gateway](crate::mesh).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use portolan::core::TypeUrl;
-use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan::server::Variant;
 use portolan::types::envoy::config::core::v3::Node;
 use portolan::types::envoy::config::core::v3::address::Address;
@@ -16,6 +16,7 @@ use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 use portolan::types::envoy::config::route::v3::VirtualHost;
 use portolan::types::envoy::config::route::v3::route::Action;
+use portolan::types::envoy::config::route::v3::route_action::ClusterSpecifier;
 use portolan::types::envoy::service::discovery::v3::{DeltaDiscoveryRequest, DiscoveryRequest};
 use prost::Message;
 use tokio::sync::watch;
@@ -24,11 +25,11 @@ use tokio::time::sleep;
 use tokio_rustls::rustls::ClientConfig;
 
 use crate::ads::AdsStreams;
-use crate::mesh::{self, COMMON, EDITED, Layout, ROUTE_EDIT, SERVICES};
+use crate::mesh::{self, COMMON, EDITED, Layout, MOVED, ROUTE_EDIT, SERVICES};
 use crate::{Certificates, Error, Response, resource_name};
 
-/// In the order of Envoy's first requests.
-static TYPES: [TypeUrl; 4] = [CLUSTER, ENDPOINT, LISTENER, ROUTE];
+/// In the order of Envoy's first requests. Only [`Layout::Vhds`] has the last one.
+static TYPES: [TypeUrl; 5] = [CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST];
 /// The index of [`ENDPOINT`] in [`TYPES`].
 const ENDPOINTS: usize = 1;
 
@@ -36,7 +37,7 @@ const ENDPOINTS: usize = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum MeshChange {
-    /// The number of a service, and the revision of its endpoints. Only [`COMMON`], [`EDITED`] and added services are counted.
+    /// The number of a service, and the revision of its endpoints. Only [`COMMON`], [`EDITED`] and added clusters are counted.
     Endpoints(usize, usize),
     /// The revision of the routes.
     Routes(usize),
@@ -44,6 +45,12 @@ pub enum MeshChange {
     RouteEdits(usize),
     /// The virtual host of the added service with this number.
     AddedHost(usize),
+    /// The empty assignment of the cluster with this number.
+    NoEndpoints(usize),
+    /// The route of [`MOVED`] leads to the cluster with this number.
+    MovedTo(usize),
+    /// The removal of the cluster with this number.
+    RemovedCluster(usize),
     /// The listener never changes, so its second copy is part of the re-send after a restart.
     ResentListener,
 }
@@ -106,6 +113,7 @@ impl Sidecars {
             number,
             group: number - number % group_size,
             services: SERVICES,
+            targets: BTreeSet::new(),
             shared: Arc::clone(&shared),
             resources: Default::default(),
             changes: Vec::new(),
@@ -131,6 +139,12 @@ impl Sidecars {
         acks.get(&revision).cloned().unwrap_or_default()
     }
 
+    /// Whether any sidecar has ACKed a change.
+    #[must_use]
+    pub fn has_ack_of(&self, change: MeshChange) -> bool {
+        self.shared.acks.borrow().contains_key(&change)
+    }
+
     /// Waits until this number of sidecars have written their ACK of a change.
     pub async fn until_acked(&self, change: MeshChange, sidecars: usize) {
         let is_acked = |acks: &BTreeMap<_, _>| acks.get(&change) >= Some(&sidecars);
@@ -144,9 +158,11 @@ struct Sidecar {
     group: usize,
     /// The number of services in the mesh, according to the sidecar's clusters.
     services: usize,
+    /// The clusters of [`MOVED`] that a gateway has. There are two during a move.
+    targets: BTreeSet<usize>,
     shared: Arc<Shared>,
     /// For each of the [`TYPES`].
-    resources: [Versions; 4],
+    resources: [Versions; 5],
     /// The changes that the sidecar has ACKed.
     changes: Vec<MeshChange>,
     /// The first revision of [`EDITED`] that no ACK has covered.
@@ -166,11 +182,18 @@ struct Versions {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Request {
+enum Request<'a> {
     First,
     Ack,
-    /// Subscribes to the endpoints of the added services, from the one with this number.
-    SubscribeFrom(usize),
+    /// Follows a change of the clusters with the subscription to their endpoints.
+    Resubscribe(&'a ClusterChanges),
+}
+
+/// The numbers of the clusters that a response adds and removes.
+#[derive(Default, PartialEq, Eq)]
+struct ClusterChanges {
+    added: Vec<usize>,
+    removed: Vec<usize>,
 }
 
 impl Sidecar {
@@ -188,11 +211,12 @@ impl Sidecar {
         let mut ads = AdsStreams::open(from, shared.server, shared.variant, 1, tls).await?;
         ads.readers[0].keeps_bodies = true;
         self.resources.iter_mut().for_each(|it| it.nonce.clear());
+        let types = TYPES.len() - usize::from(shared.layout != Layout::Vhds);
         let mut requested = 0;
         loop {
             // A new Envoy requests a type when it has the previous one.
             let received = self.resources.iter().take_while(|it| it.of_type.is_some());
-            let due = TYPES.len().min(received.count() + 1);
+            let due = types.min(received.count() + 1);
             while requested < due {
                 self.send(&mut ads, requested, Request::First)?;
                 requested += 1;
@@ -200,11 +224,30 @@ impl Sidecar {
             let mut response = ads.next().await?;
             let at = TYPES.iter().position(|it| it.as_str() == response.type_url);
             let at = at.ok_or("unknown type")?;
-            let first_new = self.services;
-            let changes = self.apply(at, &mut response)?;
-            if self.services > first_new {
-                self.endpoint_names = None;
-                self.send(&mut ads, ENDPOINTS, Request::SubscribeFrom(first_new))?;
+            let is_first = self.resources[at].of_type.is_none();
+            let bodies = self.store_versions(at, &mut response)?;
+            let mut changes = Vec::new();
+            if TYPES[at] == CLUSTER {
+                let clusters = self.apply_clusters(bodies, &response.removed)?;
+                changes.extend(
+                    clusters
+                        .removed
+                        .iter()
+                        .copied()
+                        .map(MeshChange::RemovedCluster),
+                );
+                if !is_first && clusters != ClusterChanges::default() {
+                    self.endpoint_names = None;
+                    self.send(&mut ads, ENDPOINTS, Request::Resubscribe(&clusters))?;
+                }
+            } else if TYPES[at] == LISTENER {
+                if !is_first && !bodies.is_empty() {
+                    changes.push(MeshChange::ResentListener);
+                }
+            } else {
+                for body in bodies {
+                    read_changes(shared.layout, &TYPES[at], body, &mut changes)?;
+                }
             }
             self.send(&mut ads, at, Request::Ack)?;
             shared.received.send_modify(|received| {
@@ -233,12 +276,13 @@ impl Sidecar {
         (self.shared.acks).send_modify(|acks| *acks.entry(change).or_default() += 1);
     }
 
-    /// Stores the versions of a response, and returns its changes.
-    fn apply(&mut self, at: usize, response: &mut Response) -> Result<Vec<MeshChange>, Error> {
-        let (versions, mut changes) = (&mut self.resources[at], Vec::new());
-        if TYPES[at] == LISTENER && versions.of_type.is_some() && !response.bodies.is_empty() {
-            changes.push(MeshChange::ResentListener);
+    /// Stores the versions of a response, and returns its resources.
+    fn store_versions(&mut self, at: usize, response: &mut Response) -> Result<Vec<Bytes>, Error> {
+        let versions = &mut self.resources[at];
+        for name in &response.removed {
+            versions.by_name.remove(name);
         }
+        let mut bodies = Vec::with_capacity(response.bodies.len());
         versions.of_type = Some(response.version.clone());
         versions.nonce.clone_from(&response.nonce);
         for body in response.bodies.drain(..).map(Bytes::from) {
@@ -250,53 +294,77 @@ impl Sidecar {
                     entry.resource.ok_or("no body")?
                 }
             };
-            if TYPES[at] == ROUTE {
-                let hosts = Named::decode(any.value)?.entries;
-                let last = hosts.last().ok_or("no virtual host")?;
-                let host = VirtualHost::decode(last.clone())?;
-                let service = mesh::service_named(host.name.as_bytes()).ok_or("unknown host")?;
-                if service >= SERVICES {
-                    changes.push(MeshChange::AddedHost(service));
-                }
-                changes.push(MeshChange::Routes(revision_of_routes(host)?));
-                let edited = revision_of_routes(VirtualHost::decode(hosts[COMMON].clone())?)?;
-                changes.push(MeshChange::RouteEdits(edited / ROUTE_EDIT));
-            } else if TYPES[at] == CLUSTER {
-                let name = OnlyName::decode(any.value)?.name;
-                let service = mesh::service_named(&name).ok_or("unknown cluster")?;
-                self.services = self.services.max(service + 1);
-            } else if TYPES[at] == ENDPOINT {
-                let name = Named::decode(any.value.clone())?.name;
-                let service = mesh::service_named(&name).ok_or("unknown endpoints")?;
-                if matches!(service, COMMON | EDITED | SERVICES..) {
-                    changes.push(MeshChange::Endpoints(
-                        service,
-                        revision_of_endpoints(any.value)?,
-                    ));
-                }
+            bodies.push(any.value);
+        }
+        Ok(bodies)
+    }
+
+    fn apply_clusters(
+        &mut self,
+        bodies: Vec<Bytes>,
+        removed: &[String],
+    ) -> Result<ClusterChanges, Error> {
+        let first_new = self.services;
+        let old_targets = self.targets.clone();
+        if self.shared.variant == Variant::Sotw {
+            self.targets.clear();
+        } else {
+            self.targets
+                .retain(|&target| !removed.contains(&mesh::NAMES[target]));
+        }
+        for body in bodies {
+            let name = OnlyName::decode(body)?.name;
+            let cluster = mesh::service_named(&name).ok_or("unknown cluster")?;
+            if self.is_target(cluster) {
+                self.targets.insert(cluster);
+            } else {
+                self.services = self.services.max(cluster + 1);
             }
+        }
+        let changes = ClusterChanges {
+            added: (first_new..self.services)
+                .chain(&self.targets - &old_targets)
+                .collect(),
+            removed: Vec::from_iter(&old_targets - &self.targets),
+        };
+        for &cluster in &changes.removed {
+            self.resources[ENDPOINTS]
+                .by_name
+                .remove(&mesh::NAMES[cluster]);
         }
         Ok(changes)
     }
 
-    fn send(&mut self, ads: &mut AdsStreams, at: usize, kind: Request) -> std::io::Result<()> {
+    fn is_target(&self, cluster: usize) -> bool {
+        self.shared.layout != Layout::Mesh && mesh::is_target(cluster)
+    }
+
+    fn cluster_names(&self) -> Vec<String> {
+        let services = self.shared.layout.services_of(self.group, self.services);
+        let unmoved = services.filter(|&service| !self.is_target(service));
+        unmoved
+            .chain(self.targets.iter().copied())
+            .map(resource_name)
+            .collect()
+    }
+
+    fn send(&mut self, ads: &mut AdsStreams, at: usize, kind: Request<'_>) -> std::io::Result<()> {
         let request = self.request(at, kind);
         if self.shared.variant != Variant::Sotw || at != ENDPOINTS {
             return ads.send(0, &request, &Bytes::new());
         }
-        let services = self.shared.layout.services_of(self.group, self.services);
-        let names = self.endpoint_names.get_or_insert_with(|| {
+        let names = self.endpoint_names.take().unwrap_or_else(|| {
             let only_names = DiscoveryRequest {
-                resource_names: services.map(resource_name).collect(),
+                resource_names: self.cluster_names(),
                 ..DiscoveryRequest::default()
             };
             only_names.encode_to_vec().into()
         });
-        ads.send(0, &request, names)
+        ads.send(0, &request, self.endpoint_names.insert(names))
     }
 
     /// Leaves out the [`endpoint_names`](Self::endpoint_names) of SotW.
-    fn request(&self, at: usize, kind: Request) -> Vec<u8> {
+    fn request(&self, at: usize, kind: Request<'_>) -> Vec<u8> {
         let (url, versions, is_first) = (&TYPES[at], &self.resources[at], kind == Request::First);
         let (type_url, mut response_nonce) = (url.to_string(), versions.nonce.clone());
         let node = (is_first && at == 0).then(|| Node {
@@ -309,12 +377,11 @@ impl Sidecar {
         let names = if is_sotw && *url == ENDPOINT {
             Vec::new()
         } else if is_first && *url == ENDPOINT {
-            let services = self.shared.layout.services_of(self.group, self.services);
-            services.map(resource_name).collect()
+            self.cluster_names()
         } else if (is_first || is_sotw) && *url == ROUTE {
             vec![mesh::ROUTES.to_owned()]
-        } else if let Request::SubscribeFrom(first_new) = kind {
-            (first_new..self.services).map(resource_name).collect()
+        } else if let Request::Resubscribe(clusters) = kind {
+            clusters.added.iter().copied().map(resource_name).collect()
         } else {
             Vec::new()
         };
@@ -339,6 +406,10 @@ impl Sidecar {
             resource_names_subscribe: names,
             ..DeltaDiscoveryRequest::default()
         };
+        if let Request::Resubscribe(clusters) = kind {
+            let removed = clusters.removed.iter().copied();
+            request.resource_names_unsubscribe = removed.map(resource_name).collect();
+        }
         if is_first {
             (request.initial_resource_versions).extend(versions.by_name.clone());
         }
@@ -346,13 +417,63 @@ impl Sidecar {
     }
 }
 
-fn revision_of_routes(mut host: VirtualHost) -> Result<usize, Error> {
-    match host.routes.pop().and_then(|route| route.action) {
-        Some(Action::Route(action)) => {
-            Ok(action.timeout.unwrap_or_default().seconds as usize - mesh::TIMEOUT)
+/// Adds the changes in an assignment, a route configuration or a virtual host. The last host shows a change of all routes.
+fn read_changes(
+    layout: Layout,
+    url: &TypeUrl,
+    body: Bytes,
+    changes: &mut Vec<MeshChange>,
+) -> Result<(), Error> {
+    let Named { name, entries } = Named::decode(body.clone())?;
+    if *url == ENDPOINT {
+        let service = mesh::service_named(&name).ok_or("unknown endpoints")?;
+        if entries.is_empty() {
+            changes.push(MeshChange::NoEndpoints(service));
+        } else if matches!(service, COMMON | EDITED | SERVICES..) {
+            changes.push(MeshChange::Endpoints(service, revision_of_endpoints(body)?));
         }
-        _ => Err("no route".into()),
+    } else if *url == VIRTUAL_HOST {
+        let service = service_of_host(&name)?;
+        if matches!(service, COMMON | MOVED) || service >= SERVICES - 1 {
+            read_host(body, changes)?;
+        }
+    } else if layout != Layout::Vhds {
+        for host in [entries.get(COMMON), entries.get(MOVED), entries.last()] {
+            read_host(host.ok_or("too few virtual hosts")?.clone(), changes)?;
+        }
     }
+    Ok(())
+}
+
+fn read_host(body: Bytes, changes: &mut Vec<MeshChange>) -> Result<(), Error> {
+    let mut host = VirtualHost::decode(body)?;
+    let Some(Action::Route(action)) = host.routes.pop().and_then(|route| route.action) else {
+        return Err("no route".into());
+    };
+    let Some(ClusterSpecifier::Cluster(cluster)) = &action.cluster_specifier else {
+        return Err("no cluster".into());
+    };
+    let revision = action.timeout.unwrap_or_default().seconds as usize - mesh::TIMEOUT;
+    match service_of_host(host.name.as_bytes())? {
+        COMMON => changes.push(MeshChange::RouteEdits(revision / ROUTE_EDIT)),
+        MOVED => {
+            let target = mesh::service_named(cluster.as_bytes()).ok_or("unknown cluster")?;
+            changes.push(MeshChange::MovedTo(target));
+        }
+        added @ SERVICES.. => {
+            changes.extend([MeshChange::AddedHost(added), MeshChange::Routes(revision)])
+        }
+        _ => changes.push(MeshChange::Routes(revision)),
+    }
+    Ok(())
+}
+
+/// With VHDS, the name of the service follows that of the route configuration and a slash.
+fn service_of_host(name: &[u8]) -> Result<usize, Error> {
+    let service = name.rsplit(|&byte| byte == b'/').next();
+    Ok(service
+        .and_then(mesh::service_named)
+        .ok_or("unknown host")?)
 }
 
 fn revision_of_endpoints(body: Bytes) -> Result<usize, Error> {
@@ -391,7 +512,7 @@ struct OnlyName {
     name: Bytes,
 }
 
-/// A route configuration with its virtual hosts, or an assignment with its zones.
+/// A route configuration with its virtual hosts, a virtual host with its domains, or an assignment with its zones.
 #[derive(Message)]
 struct Named {
     #[prost(bytes = "bytes", tag = "1")]

@@ -41,6 +41,12 @@ struct Args {
     /// Each group has all services.
     #[arg(long, conflicts_with = "unshared")]
     gateway: bool,
+    /// Each virtual host is a resource of its own.
+    #[arg(long, requires = "gateway")]
+    vhds: bool,
+    /// Turns the re-send after a restart off.
+    #[arg(long)]
+    no_resend: bool,
     #[arg(long)]
     checks: bool,
     #[arg(long)]
@@ -90,9 +96,13 @@ type Execute = Box<dyn FnMut(&str) -> Result<String, Error>>;
 
 fn start_cache(incoming: Incoming, args: &Args) -> Result<Execute, Error> {
     let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
-    let xds = XdsServer::builder(Arc::new(reader)).build();
+    let xds = XdsServer::builder(Arc::new(reader))
+        .with_resend_after_restart(!args.no_resend)
+        .build();
     spawn_server(xds.serve(incoming), args)?;
-    let layout = if args.gateway {
+    let layout = if args.vhds {
+        Layout::Vhds
+    } else if args.gateway {
         Layout::Gateway
     } else {
         Layout::Mesh
@@ -110,7 +120,9 @@ fn start_plane(incoming: Incoming, args: &Args, runtime: &Runtime) -> Result<Exe
         let recorder = record_metrics()?;
         routes = routes.route("/metrics", get(move || async move { recorder.render() }));
     }
-    let translator = if args.gateway {
+    let translator = if args.vhds {
+        Tracked::new(translate::gateway_with_vhds)
+    } else if args.gateway {
         Tracked::new(translate::gateway)
     } else if args.unshared {
         Tracked::new(translate::unshared_sidecar)
@@ -118,6 +130,9 @@ fn start_plane(incoming: Incoming, args: &Args, runtime: &Runtime) -> Result<Exe
         Tracked::new(translate::sidecar)
     };
     let mut builder = ControlPlane::builder(NodeCluster::default(), translator);
+    if args.no_resend {
+        builder = builder.with_server(|server| server.with_resend_after_restart(false));
+    }
     if args.checks {
         builder = builder.with_all_checks(RegexLimit::RAISED);
     }

@@ -51,12 +51,34 @@ fn gateways_ack_each_change_in_delta_and_sotw() {
         "--quick",
         "--skip-versions",
         "--new-services=1",
+        "--moves=1",
     ];
     for server in [&["--only=defaults"][..], &["--only=cache", "--sotw"]] {
         let tables = tables(&[&gateway[..], server].concat());
-        assert_eq!(rows(&tables, "CPU time")[0].len(), 6, "{tables}");
+        assert_eq!(rows(&tables, "CPU time")[0].len(), 8, "{tables}");
         let delays = &rows(&tables, "10 endpoint edits per second")[0][2..4];
         assert!(!delays.contains(&""), "{tables}");
+    }
+}
+
+#[test]
+fn with_vhds_and_without_the_resend_a_move_and_a_restart_send_little() {
+    let tables = tables(&[
+        "--gateway",
+        "--vhds",
+        "--no-resend",
+        "--only=defaults",
+        "--quick",
+        "--skip-versions",
+        "--new-services=1",
+        "--moves=1",
+    ]);
+    let [_, restart, _, _, _, route_edit, moved, _] = rows(&tables, "bytes sent")[0][..] else {
+        panic!("a phase is missing: {tables}");
+    };
+    for sent in [restart, route_edit, moved] {
+        let kilobytes: f64 = sent.trim_end_matches(" kB").parse().expect(&tables);
+        assert!(kilobytes < 50.0, "{tables}");
     }
 }
 

@@ -11,6 +11,7 @@ import (
 	"sort"
 	"strconv"
 
+	endpoint "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
 	"github.com/envoyproxy/go-control-plane/pkg/resource/v3"
 
@@ -20,10 +21,11 @@ import (
 func main() {
 	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
 	isGateway := flag.Bool("gateway", false, "each group has all services")
+	hasVHDS := flag.Bool("vhds", false, "each virtual host of the gateway is a resource of its own")
 	peer.Check(flag.CommandLine.Parse(os.Args[2:]))
 	m := mesh{cache: peer.NewSnapshots()}
 	var f fleet = &m
-	g := gateway{mesh: &m}
+	g := gateway{mesh: &m, hasVHDS: *hasVHDS}
 	if *isGateway {
 		f = &g
 	}
@@ -31,16 +33,16 @@ func main() {
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var command string
-		var n [6]int
+		var n [7]int
 		// Only `load` has more than one number.
-		_, _ = fmt.Sscan(lines.Text(), &command, &n[0], &n[1], &n[2], &n[3], &n[4], &n[5])
+		_, _ = fmt.Sscan(lines.Text(), &command, &n[0], &n[1], &n[2], &n[3], &n[4], &n[5], &n[6])
 		switch command {
 		case "load":
 			for first := 0; first < n[0]; first += n[1] {
 				m.groups = append(m.groups, group{first, fmt.Sprint("g", first)})
 			}
 			m.serviceCount, m.endpointRevision, m.routeRevision = n[2], n[3], n[4]
-			g.routeEdits = n[5]
+			g.routeEdits, g.moves = n[5], n[6]
 			f.load()
 		case "endpoints":
 			m.endpointRevision = n[0]
@@ -51,6 +53,12 @@ func main() {
 		case "route":
 			g.routeEdits = n[0]
 			g.editRoute()
+		case "move":
+			g.move(n[0], peer.Assignment(targetOfMove(n[0]), 0))
+		case "move-to-empty":
+			g.move(n[0], &endpoint.ClusterLoadAssignment{ClusterName: names[targetOfMove(n[0])]})
+		case "fill":
+			g.fill(n[0])
 		case "add":
 			f.addService()
 		default:
@@ -87,7 +95,7 @@ type group struct {
 
 func (m *mesh) makeServices() {
 	var clusters, assignments []types.Resource
-	for i := range services + maxAdded {
+	for i := range names {
 		clusters = append(clusters, makeService(i))
 		if i <= edited {
 			assignments = append(assignments, peer.Assignment(i, m.endpointRevision))

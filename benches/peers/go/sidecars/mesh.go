@@ -22,6 +22,8 @@ import (
 const (
 	services    = 2000
 	maxAdded    = 20
+	moved       = 2
+	maxMoves    = 40
 	common      = 0
 	routeEdit   = 100_000
 	edited      = 1
@@ -30,7 +32,7 @@ const (
 )
 
 var names = func() (all []string) {
-	for i := range services + maxAdded {
+	for i := range services + maxAdded + maxMoves {
 		all = append(all, peer.Name(i))
 	}
 	return all
@@ -68,23 +70,27 @@ type host struct {
 func makeHosts(revision, count int) []host {
 	hosts := make([]host, count)
 	for i := range hosts {
-		hosts[i] = makeHost(i, revision)
+		hosts[i] = encodeHost(makeHost(i, i, revision))
 	}
 	return hosts
 }
 
-func makeHost(i, revision int) host {
+func makeHost(i, cluster, revision int) *route.VirtualHost {
 	service := names[i]
-	message := &route.VirtualHost{}
-	message.ProtoReflect().SetUnknown(marshal(&route.VirtualHost{
+	return &route.VirtualHost{
 		Name: service, Domains: []string{service},
 		Routes: []*route.Route{{
 			Match: &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: "/"}},
 			Action: &route.Route_Route{Route: &route.RouteAction{
-				ClusterSpecifier: &route.RouteAction_Cluster{Cluster: service}, Timeout: peer.Seconds(15 + revision),
+				ClusterSpecifier: &route.RouteAction_Cluster{Cluster: names[cluster]}, Timeout: peer.Seconds(15 + revision),
 			}},
 		}},
-	}))
+	}
+}
+
+func encodeHost(plain *route.VirtualHost) host {
+	message := &route.VirtualHost{}
+	message.ProtoReflect().SetUnknown(marshal(plain))
 	return host{message, marshal(&route.RouteConfiguration{VirtualHosts: []*route.VirtualHost{message}})}
 }
 
@@ -112,11 +118,12 @@ func pack(message proto.Message) *anypb.Any {
 	return packed
 }
 
+var ads = &core.ConfigSource{
+	ResourceApiVersion:    core.ApiVersion_V3,
+	ConfigSourceSpecifier: &core.ConfigSource_Ads{Ads: &core.AggregatedConfigSource{}},
+}
+
 func makeListener() types.Resource {
-	ads := &core.ConfigSource{
-		ResourceApiVersion:    core.ApiVersion_V3,
-		ConfigSourceSpecifier: &core.ConfigSource_Ads{Ads: &core.AggregatedConfigSource{}},
-	}
 	manager := &hcm.HttpConnectionManager{
 		StatPrefix:     "outbound",
 		RouteSpecifier: &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ads, RouteConfigName: "routes"}},

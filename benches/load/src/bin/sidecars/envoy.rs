@@ -73,10 +73,21 @@ pub(crate) async fn confirm(
         mesh::EDITED,
         services - 1
     );
+    until_dump_has(envoy, &path, &expected).await
+}
+
+/// Waits until a route of the Envoy leads to the cluster with this number.
+pub(crate) async fn confirm_move(envoy: &Envoy, target: usize) -> Result<(), Error> {
+    let path = format!("/config_dump?name_regex={}", mesh::ROUTES);
+    let route = format!(r#""cluster":"{}""#, resource_name(target));
+    until_dump_has(envoy, &path, &[route]).await
+}
+
+async fn until_dump_has(envoy: &Envoy, path: &str, expected: &[String]) -> Result<(), Error> {
     // Envoy waits for up to 30 s between its attempts to reconnect.
     let limit = Duration::from_secs(90);
     let has_both = || async {
-        let dump = envoy.json(&path).await?.to_string();
+        let dump = envoy.json(path).await?.to_string();
         let missing = expected.iter().find(|text| !dump.contains(*text));
         ensure(missing.is_none(), format!("no {missing:?}"))
     };

@@ -37,12 +37,15 @@ pub(crate) struct Run {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Start,
-    /// Includes the re-send.
+    /// Includes the re-send, unless it is turned off.
     Restart,
     Edit,
     Routes,
     NewService,
     RouteEdit,
+    /// Includes the removal of the old cluster, except in its `time`.
+    Move,
+    EditInMove,
     /// All edits of the constant endpoint changes together.
     Constant,
 }
@@ -108,13 +111,15 @@ impl Run {
 
 impl Phase {
     /// The columns of most tables. The constant changes have a table of their own.
-    pub(crate) const COLUMNS: [Self; 6] = [
+    pub(crate) const COLUMNS: [Self; 8] = [
         Self::Start,
         Self::Restart,
         Self::Edit,
         Self::Routes,
         Self::NewService,
         Self::RouteEdit,
+        Self::Move,
+        Self::EditInMove,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -125,6 +130,8 @@ impl Phase {
             Self::Routes => "change of all routes",
             Self::NewService => "new service",
             Self::RouteEdit => "edit of one route",
+            Self::Move => "move to a new cluster",
+            Self::EditInMove => "endpoint edit while a move waits",
             Self::Constant => "constant changes",
         }
     }

@@ -5,10 +5,13 @@
 //!
 //! | command | effect |
 //! |---|---|
-//! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes. For the gateway, the number of edits of one route follows |
+//! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes. For the gateway, the number of edits of one route follows, and then the number of moves, if there were any |
 //! | `endpoints E` | changes the endpoints of the edited service |
 //! | `routes R` | changes the routes of all groups; with a further word `urgent`, without debounce and rollout |
 //! | `route N` | makes edit N of one route; only for the gateway |
+//! | `move N` | makes move N of one route: adds a cluster, and deletes the previous one; only for the gateway |
+//! | `move-to-empty N urgent` | the same without endpoints for the new cluster, and without debounce and rollout |
+//! | `fill N` | gives the cluster of move N its endpoints |
 //! | `add` | adds a further service to all groups |
 //! | `http` | answers with the address of the fleet page and the metrics; only Portolan |
 //! | `allocations` | answers with the number of allocations so far; only `sidecar-server-counting` |
@@ -49,6 +52,9 @@ struct Args {
     /// Measures a gateway instead of a mesh: the proxies are in two groups, and have all services.
     #[arg(long)]
     gateway: bool,
+    /// Each virtual host of the gateway is a resource of its own, in all rows. VHDS needs delta.
+    #[arg(long, requires = "gateway", conflicts_with = "sotw")]
+    vhds: bool,
     /// The number of proxies. With `--gateway`, the default is 500.
     #[arg(long, visible_alias = "proxies", value_parser = value_parser!(u32).range(2..))]
     #[arg(default_value_t = 2000, default_value_if("gateway", "true", "500"))]
@@ -71,6 +77,11 @@ struct Args {
     /// The edits of one route after each start of a gateway.
     #[arg(long, default_value_t = 2, requires = "gateway")]
     route_edits: u16,
+    /// The moves of one route to a new cluster after each start of a gateway. As many further moves wait for their endpoints, with
+    /// one endpoint edit of another service in each. The servers up to release 0.1.5 need 0.
+    #[arg(long, default_value_t = 2, requires = "gateway")]
+    #[arg(value_parser = value_parser!(u16).range(..=mesh::MAX_MOVES as i64 / 2))]
+    moves: u16,
     /// The duration of the constant endpoint changes. 0 leaves this phase out.
     #[arg(long, default_value_t = 10)]
     constant_seconds: u16,
@@ -93,6 +104,9 @@ struct Args {
     /// Leaves out the restart, whose re-send takes most of the time.
     #[arg(long)]
     skip_restart: bool,
+    /// Portolan restarts without the re-send, as go-control-plane does.
+    #[arg(long, conflicts_with = "skip_restart")]
+    no_resend: bool,
     /// Also measures an idle second, and endpoint edits during a change of all routes.
     #[arg(long)]
     extras: bool,
@@ -106,7 +120,9 @@ struct Args {
 
 impl Args {
     fn layout(&self) -> Layout {
-        if self.gateway {
+        if self.vhds {
+            Layout::Vhds
+        } else if self.gateway {
             Layout::Gateway
         } else {
             Layout::Mesh

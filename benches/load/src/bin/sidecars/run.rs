@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use portolan::server::Variant;
 use portolan_harness::Envoy;
-use portolan_load::mesh::{COMMON, EDITED, SERVICES};
+use portolan_load::mesh::{COMMON, EDITED, SERVICES, target_of_move};
 use portolan_load::{Certificates, Error, MeshChange, Server, Sidecars};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -29,6 +29,12 @@ pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<
     let mut arguments = row.setup.arguments(certificates.directory(), state.path());
     if args.gateway {
         arguments.push("--gateway".to_owned());
+    }
+    if args.vhds {
+        arguments.push("--vhds".to_owned());
+    }
+    if args.no_resend && !row.setup.is_go() {
+        arguments.push("--no-resend".to_owned());
     }
     let mut run = Run::default();
 
@@ -73,7 +79,7 @@ pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<
     let server = Server::start_with(&program, port, &arguments).await?;
     let operator = mesh.load(&server).await?;
     run.reconnect = Some(killed.elapsed());
-    if !row.setup.is_go() {
+    if !args.no_resend && !row.setup.is_go() {
         mesh.acked(MeshChange::ResentListener, mesh.all).await?;
     }
     mesh.settle(&server, &operator).await?;
@@ -110,6 +116,7 @@ struct Mesh<'a> {
     endpoints: Cell<usize>,
     routes: Cell<usize>,
     route_edits: Cell<usize>,
+    moves: Cell<usize>,
     /// The current number of services.
     services: Cell<usize>,
 }
@@ -154,6 +161,7 @@ impl<'a> Mesh<'a> {
             endpoints: Cell::new(0),
             routes: Cell::new(0),
             route_edits: Cell::new(0),
+            moves: Cell::new(0),
             services: Cell::new(SERVICES),
         })
     }
@@ -169,6 +177,9 @@ impl<'a> Mesh<'a> {
         let mut command = format!("load {sidecars} {size} {services} {endpoints} {routes}");
         if self.args.gateway {
             command += &format!(" {}", self.route_edits.get());
+        }
+        if self.moves.get() > 0 {
+            command += &format!(" {}", self.moves.get());
         }
         let change = MeshChange::Endpoints(COMMON, endpoints);
         self.change(server, &command, change, self.all).await?;
@@ -213,8 +224,63 @@ impl<'a> Mesh<'a> {
                 let edit = self.phase(Phase::RouteEdit, server, operator, self.edit_route(server));
                 run.costs.push(edit.await?);
             }
+            for _ in 0..self.args.moves {
+                let moved = self.phase(Phase::Move, server, operator, self.move_route(server));
+                run.costs.push(moved.await?);
+                self.confirm_move_in_envoy().await?;
+                run.costs.push(self.edit_in_move(server, operator).await?);
+                self.confirm_move_in_envoy().await?;
+            }
         }
         Ok(())
+    }
+
+    async fn move_route(&self, server: &Server) -> Result<Duration, Error> {
+        self.moves.update(|moves| moves + 1);
+        self.complete_move(server, "move").await
+    }
+
+    /// Measures an endpoint edit while a move waits for the endpoints of its cluster. Go sends that route at once.
+    ///
+    /// The wait ends after 20 s, so each edit has a move of its own. The move is urgent, so that all proxies wait, and not only canaries.
+    async fn edit_in_move(&self, server: &Server, operator: &Operator) -> Result<Cost, Error> {
+        self.moves.update(|moves| moves + 1);
+        let target = target_of_move(self.moves.get());
+        let command = format!("move-to-empty {} urgent", self.moves.get());
+        self.change(server, &command, MeshChange::NoEndpoints(target), self.all)
+            .await?;
+        if self.row.setup.is_go() {
+            self.acked(MeshChange::MovedTo(target), self.all).await?;
+        }
+        self.settle(server, operator).await?;
+        let cost = self
+            .phase(Phase::EditInMove, server, operator, self.edit(server))
+            .await?;
+        if !self.row.setup.is_go() && self.sidecars.has_ack_of(MeshChange::MovedTo(target)) {
+            return Err(
+                "the move did not wait until the end of the endpoint edit; use fewer proxies"
+                    .into(),
+            );
+        }
+        self.complete_move(server, "fill").await?;
+        self.settle(server, operator).await?;
+        Ok(cost)
+    }
+
+    /// Waits until the old cluster is removed. Returns the time until the new route works, because the removal has a grace period.
+    async fn complete_move(&self, server: &Server, command: &str) -> Result<Duration, Error> {
+        let moves = self.moves.get();
+        let target = target_of_move(moves);
+        let command = format!("{command} {moves}");
+        let began = Instant::now();
+        self.change(server, &command, MeshChange::MovedTo(target), self.all)
+            .await?;
+        self.acked(MeshChange::Endpoints(target, 0), self.all)
+            .await?;
+        let time = began.elapsed();
+        let removal = MeshChange::RemovedCluster(target_of_move(moves - 1));
+        self.acked(removal, self.all).await?;
+        Ok(time)
     }
 
     async fn change_constantly(
@@ -385,6 +451,13 @@ impl<'a> Mesh<'a> {
 
     async fn read(&self, server: &Server) -> Result<Reading, Error> {
         Reading::of(server, self.measure, self.sidecars.received().bytes).await
+    }
+
+    async fn confirm_move_in_envoy(&self) -> Result<(), Error> {
+        match &self.envoy {
+            Some(envoy) => envoy::confirm_move(envoy, target_of_move(self.moves.get())).await,
+            None => Ok(()),
+        }
     }
 
     async fn confirm_envoy(&self) -> Result<(), Error> {

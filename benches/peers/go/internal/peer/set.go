@@ -58,14 +58,18 @@ func (s *Set) Select(names []string) *Set {
 	return own
 }
 
-// With returns a copy in which the resources of changed are added or replaced. The receiver may be nil.
-func (s *Set) With(changed *Set) *Set {
+// With returns a copy in which the resources of changed are added or replaced, without the removed names. The receiver may be nil.
+func (s *Set) With(changed *Set, removed ...string) *Set {
 	if s == nil {
 		return &Set{changed.url, maps.Clone(changed.items), maps.Clone(changed.hashes), changed.prepared}
 	}
 	next := &Set{s.url, maps.Clone(s.items), maps.Clone(s.hashes), changed.prepared}
 	maps.Copy(next.items, changed.items)
 	maps.Copy(next.hashes, changed.hashes)
+	for _, name := range removed {
+		delete(next.items, name)
+		delete(next.hashes, name)
+	}
 	return next
 }
 
