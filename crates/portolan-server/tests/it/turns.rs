@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan_server::{Callbacks, RequestInfo, StreamInfo, TurnInfo, TurnOutcome, XdsServer};
+use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryResponse;
 use tokio::task::yield_now;
 use tokio::time::{Instant, advance};
 
-use crate::client::{Client, SOTW, clusters};
+use crate::client::{Client, DELTA, SOTW, clusters, delta_answer, delta_clusters};
 use crate::loopback::TOO_LONG;
 use crate::source::TestSource;
 
@@ -155,6 +156,44 @@ async fn a_long_turn_of_a_stream_with_many_names_does_not_delay_others() {
     // This runs outside of the worker, which the stream blocks.
     has_started.recv_timeout(TOO_LONG).unwrap();
     let begin = Instant::now();
+    let small = tokio::spawn(async move {
+        let mut small = Client::of_clusters(&xds, "small").await;
+        small.response().await;
+    });
+    small.await.unwrap();
+    assert!(begin.elapsed() < TOO_LONG, "it waited for the large stream");
+    release.send(()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_settled_stream_with_a_few_thousand_names_does_not_delay_others() {
+    let (started, has_started) = channel();
+    let (release, released) = channel();
+    let source = TestSource::with_clusters(&[("0", b"1")]);
+    let xds = XdsServer::builder(Arc::new(source))
+        .with_callbacks(Blocked {
+            started: Mutex::new(started),
+            released: Mutex::new(released),
+        })
+        .build();
+    let mut large = Client::open(&xds, DELTA).await;
+    // No request is large by itself, and the start of the stream is over before the last one.
+    for batch in 0..4 {
+        let mut request = delta_clusters("large");
+        let numbers = batch * 700..(batch + 1) * 700;
+        request.resource_names_subscribe = numbers.map(|number| number.to_string()).collect();
+        release.send(()).unwrap();
+        large.send(&request);
+        let response: DeltaDiscoveryResponse = large.message().await;
+        release.send(()).unwrap();
+        large.send(&delta_answer(&response, None));
+        for _ in ["request", "ACK"] {
+            has_started.recv_timeout(TOO_LONG).unwrap();
+        }
+    }
+    let begin = Instant::now();
+    large.send(&delta_clusters("large"));
+    has_started.recv_timeout(TOO_LONG).unwrap();
     let small = tokio::spawn(async move {
         let mut small = Client::of_clusters(&xds, "small").await;
         small.response().await;
