@@ -21,7 +21,7 @@ use crate::member::Member;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 /// For this time after a failed attempt to connect, callers get its error without a further attempt.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The same after a denied login. The check of a password costs etcd about 80 ms of CPU time.
+/// The same after a denied login or permission. The check of a password costs etcd about 80 ms of CPU time.
 const PAUSE_AFTER_DENIAL: Duration = Duration::from_secs(1);
 
 /// A running or completed attempt to connect.
@@ -34,6 +34,7 @@ type Attempt = Shared<BoxFuture<'static, Result<Arc<Connection>, Failure>>>;
 #[derive(Clone)]
 pub struct Etcd {
     connector: Connector,
+    has_renewable_options: bool,
     latest: Arc<Mutex<Option<Attempt>>>,
 }
 
@@ -46,6 +47,7 @@ impl Etcd {
                 options: OptionsReader::fixed(ConnectOptions::new()),
                 timeout: DEFAULT_TIMEOUT,
             },
+            has_renewable_options: false,
             latest: Arc::default(),
         }
     }
@@ -56,6 +58,7 @@ impl Etcd {
     #[must_use]
     pub fn with_options(mut self, options: ConnectOptions) -> Self {
         self.connector.options = OptionsReader::fixed(options);
+        self.has_renewable_options = false;
         self.latest = Arc::default();
         self
     }
@@ -74,13 +77,14 @@ impl Etcd {
     /// ```
     ///
     /// `read` can block. If it fails, the waiting requests fail with the text of its error, and a later request calls it again. A
-    /// working connection keeps its credentials until etcd denies them.
+    /// working connection keeps its credentials until etcd denies them or a permission. A denial causes at most one call per second.
     #[must_use]
     pub fn with_options_from(
         mut self,
         read: impl Fn() -> Result<ConnectOptions, BoxError> + Send + Sync + 'static,
     ) -> Self {
         self.connector.options = OptionsReader::blocking(read);
+        self.has_renewable_options = true;
         self.latest = Arc::default();
         self
     }
@@ -116,6 +120,9 @@ impl Etcd {
             None => Start::At(0),
             Some(attempt) => match attempt.clone().now_or_never() {
                 Some(Ok(connection)) if connection.is_retired() => Start::At(connection.index + 1),
+                Some(Ok(connection)) if self.may_have_new_user(&connection) => {
+                    Start::At(connection.index)
+                }
                 Some(Err(failure)) if is_pause_over(&failure) => Start::InOutage,
                 _ => return attempt.clone(),
             },
@@ -129,6 +136,14 @@ impl Etcd {
             })
         });
         latest.insert(attempt.boxed().shared()).clone()
+    }
+
+    /// etcd can take the user from the client certificate. If that user is deleted, the connection stays open, and only its requests
+    /// fail. The operations that run on it may have their permissions, so the connection is replaced without being retired.
+    fn may_have_new_user(&self, connection: &Connection) -> bool {
+        self.has_renewable_options
+            && connection.was_denied()
+            && connection.opened.elapsed() >= PAUSE_AFTER_DENIAL
     }
 }
 

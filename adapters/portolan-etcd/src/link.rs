@@ -4,6 +4,7 @@
 //! operations can continue, and the last of them closes the connection.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use portolan_translator::BoxError;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::failure::{Failure, NoResponse};
+use crate::failure::{Failure, NoResponse, is_permission_denied};
 
 /// The wait for a response that retires a connection. Steering allows 5 s for an operation, so the next member gets the other half.
 const OVERDUE: Duration = Duration::from_millis(2500);
@@ -22,7 +23,10 @@ pub(crate) struct Connection {
     /// The position of the member among the endpoints.
     pub(crate) index: usize,
     endpoint: String,
+    pub(crate) opened: Instant,
     is_retired: watch::Sender<bool>,
+    /// Whether etcd has denied the permission for an operation.
+    was_denied: AtomicBool,
     /// How long the requests had waited that were dropped since the last response.
     abandoned: Mutex<Duration>,
     /// The end of the last renewal of an outdated token. A renewal holds the lock.
@@ -35,7 +39,9 @@ impl Connection {
             client,
             index,
             endpoint: endpoint.to_owned(),
+            opened: Instant::now(),
             is_retired: watch::Sender::new(false),
+            was_denied: AtomicBool::new(false),
             abandoned: Mutex::default(),
             renewed: tokio::sync::Mutex::default(),
         }
@@ -43,6 +49,10 @@ impl Connection {
 
     pub(crate) fn is_retired(&self) -> bool {
         *self.is_retired.borrow()
+    }
+
+    pub(crate) fn was_denied(&self) -> bool {
+        self.was_denied.load(Ordering::Relaxed)
     }
 
     fn retire(&self) {
@@ -105,6 +115,8 @@ impl Link {
         let failure = Failure::of_member(&self.connection.endpoint, error);
         if failure.fault.needs_new_connection() {
             self.connection.retire();
+        } else if is_permission_denied(error) {
+            self.connection.was_denied.store(true, Ordering::Relaxed);
         }
         failure
     }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcd_client::{Certificate, Client, ConnectOptions, Identity, Permission, TlsOptions};
 use futures_util::future::{join_all, try_join_all};
@@ -162,6 +162,27 @@ async fn a_wrong_password_costs_one_login_and_can_be_corrected() -> TestResult {
     assert_eq!(etcd.calls("Authenticate").await?, before + 1);
     renew(login("first"));
     eventually("the login", PATIENCE, || store.get("a")).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_denied_permission_renews_the_credentials_at_most_once_a_second() -> TestResult {
+    let (etcd, mut root) = with_users("1h").await?;
+    root.user_add("former", "first", None).await?;
+    let before = etcd.calls("Authenticate").await?;
+    let start = Instant::now();
+    let (store, renew) = renewable(
+        etcd.urls(),
+        ConnectOptions::new().with_user("former", "first"),
+    );
+    for _ in 0..30 {
+        let error = store.get("a").await.unwrap_err().to_string();
+        assert!(error.contains("permission denied"), "{error}");
+    }
+    let logins = etcd.calls("Authenticate").await? - before;
+    assert!(logins <= 1 + start.elapsed().as_secs(), "{logins}");
+    renew(login("first"));
+    eventually("the new user", PATIENCE, || store.get("a")).await?;
     Ok(())
 }
 
