@@ -1,8 +1,12 @@
 //! Replicas that share their decisions, and whose sources differ.
 
-use portolan_steering::{ConfigId, DecisionStore, EventKind, HoldCause, Revision, Until};
+use std::path::Path;
 
-use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run};
+use portolan_steering::{ConfigId, DecisionStore, EventKind, HoldCause, Revision, Until};
+use portolan_testkit::fixture;
+
+use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
+use crate::disk::open;
 use crate::remote::{Link, Remote};
 use crate::rollout::in_steps;
 
@@ -204,4 +208,77 @@ async fn a_group_of_other_replicas_is_listed_until_a_day_after_its_last_node() {
         assert_eq!([has_had("b"), has_had("x")], expected);
         nodes.clear();
     }
+}
+
+async fn start_with_disk(store: &Remote, directory: &Path, cluster: &str) -> Replica {
+    // The tasks of the previous process must end first.
+    run(&mut [], 1).await;
+    let steering = in_steps().with_disk(open(directory.join("db")));
+    let replica = Replica::start(steering.with_decisions(store.clone()));
+    replica.publish(&model(cluster));
+    run(&mut [], 2).await;
+    replica
+}
+
+/// A publication waits for the disk, and so for the writes before it.
+fn stop(replica: Replica, cluster: &str) {
+    replica.publish(&with(
+        &model(cluster),
+        [fixture::endpoints(cluster, "last")],
+    ));
+    drop(replica);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_was_stuck_before_the_history_began_starts_no_rollout() {
+    let disk = tempfile::tempdir().unwrap();
+    stop(
+        start_with_disk(&Remote::default(), disk.path(), "z").await,
+        "z",
+    );
+    let store = Remote::default();
+    let (_replicas, _nodes) = with_stuck_replica(&store).await;
+    let stuck = start_with_disk(&store, disk.path(), "z").await;
+    assert_eq!(stuck.holds(), [HoldCause::ReplicasDiffer]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_was_read_during_an_outage_rolls_out_after_a_restart() {
+    for restarts_in_outage in 0..2 {
+        let disk = tempfile::tempdir().unwrap();
+        let store = Remote::default();
+        let replica = start_with_disk(&store, disk.path(), "a").await;
+        store.set(Link::Fails);
+        stop(replica, "b");
+        for _ in 0..restarts_in_outage {
+            stop(start_with_disk(&store, disk.path(), "b").await, "b");
+        }
+        let replica = start_with_disk(&store.with_own_link(), disk.path(), "b").await;
+        let mut nodes = replica.envoys(0..4);
+        run(&mut nodes, 15).await;
+        assert_eq!(routes(&nodes), "bbbb");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restarted_replica_brings_its_change_to_an_old_backup_of_the_store() {
+    let disk = tempfile::tempdir().unwrap();
+    let store = Remote::default();
+    let replica = start_with_disk(&store, disk.path(), "a").await;
+    let backup = Remote::default();
+    for (key, _) in store.list("").await.unwrap().1 {
+        let (_, value) = store.get(&key).await.unwrap().unwrap();
+        backup.swap(&key, 0, Some(value)).await.unwrap();
+    }
+    let changed = replica.publish(&model("b"));
+    replica.0.steering().complete_rollout(GROUP).await.unwrap();
+    stop(replica, "b");
+
+    let replica = start_with_disk(&backup, disk.path(), "b").await;
+    let other = start(&backup, "a");
+    run(&mut [], 2).await;
+    assert_eq!(
+        [replica.status().served, other.status().served],
+        [changed; 2]
+    );
 }
