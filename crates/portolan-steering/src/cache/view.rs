@@ -93,7 +93,9 @@ impl View for SteeredView {
     }
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
-        self.driver.group().subscription_changed(self.id, change);
+        if self.driver.group().subscription_changed(self.id, change) {
+            self.driver.wake();
+        }
         self.inner.get_mut().subscription_changed(change);
     }
 

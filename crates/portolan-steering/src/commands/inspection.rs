@@ -1,6 +1,6 @@
 //! The parts of a group's past that only the fleet page reads.
 
-use portolan_core::Snapshot;
+use portolan_core::{Name, Snapshot};
 
 use super::Steering;
 use crate::archive::PastUpdate;
@@ -58,6 +58,17 @@ impl Steering {
     pub fn updates(&self, group: &str) -> Vec<PastUpdate> {
         let driver = self.groups.get(group);
         driver.map_or_else(Vec::new, |driver| driver.group().archive.updates.0.clone())
+    }
+
+    /// The clusters of a configuration whose endpoints this replica only has from the shared store, sorted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clusters_with_recorded_endpoints(&self, group: &str, id: ConfigId) -> Vec<Name> {
+        let Some(driver) = self.groups.get(group) else {
+            return Vec::new();
+        };
+        let clusters = driver.group().clusters_with_recorded_endpoints(id);
+        clusters.into_iter().collect()
     }
 
     /// A configuration as the nodes would get it now, if a quarantine withholds parts of it from all of them.

@@ -3,6 +3,7 @@
 mod fleet;
 mod inspection;
 pub(crate) mod loads;
+pub(crate) mod release;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -386,40 +387,6 @@ impl Steering {
         Ok(())
     }
 
-    async fn release_now(&self, group: &str) -> Result<bool, SteeringError> {
-        let (has_effect, cohort) = {
-            let (driver, view) = (self.driver(group)?, self.groups.fleet.view());
-            let state = driver.group();
-            self.check_expected(&state, state.target().map(|model| model.id))?;
-            // The group would take the verdict on its model again.
-            let listed = state
-                .target()
-                .and_then(|model| view.state.cohort_of(model.id));
-            let listed = listed
-                .filter(|it| it.failure().is_some() && state.would_share())
-                .map(|it| it.id);
-            let has_effect = state.is_releasable();
-            (
-                has_effect,
-                state
-                    .decisions()
-                    .failed_in()
-                    .or(listed)
-                    .filter(|_| has_effect),
-            )
-        };
-        let retried = match cohort {
-            Some(cohort) => self.retry_cohort(cohort).await,
-            None => Ok(()),
-        };
-        self.command(group, |state, model| {
-            self.check_expected(state, Some(model.id))?;
-            Ok(vec![DecisionChange::Release(model)])
-        })
-        .await?;
-        retried.map(|()| has_effect)
-    }
-
     /// A model that waits for the disk is about to replace the configuration that the command would send.
     fn check_expected(&self, group: &Group, sent: Option<ConfigId>) -> Result<(), SteeringError> {
         let [newest, adopted] =
@@ -595,4 +562,10 @@ pub enum SteeringError {
     /// The command of an operator was meant for this configuration, but the group has a newer one. Nothing changed.
     #[error("a newer configuration has replaced {0}")]
     Outdated(ConfigId),
+    /// The release of the fleet would send a rolled-back model that this replica does not have, and that all sources may have reverted.
+    /// Nothing changed.
+    #[error(
+        "group {0:?} would get the model that was rolled back, and this replica has another one; release that group first, or release the fleet on a replica with the rolled-back model"
+    )]
+    OtherModel(String),
 }

@@ -37,6 +37,8 @@ impl Driver {
                 (warning, canary, group.outdated(), group.is_active(), tick)
             };
             self.warn(warning);
+            let late_model = self.group().check_for_late_model();
+            self.warn(late_model);
             // Clients can cause passes, and a pass locks the group for a time that grows with its streams.
             let pause = ((self.settings.clock.elapsed() - now) * 4).clamp(PAUSE, TICK);
             if canary.is_some() || !is_active {

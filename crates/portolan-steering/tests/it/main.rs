@@ -24,6 +24,7 @@ mod quarantine;
 mod released;
 mod released_fleet;
 mod remote;
+mod retired_endpoints;
 mod rollback;
 mod rollout;
 mod secrets;

@@ -96,6 +96,21 @@ impl Group {
         holds.add(HoldCause::ReplicasDiffer, text, since);
     }
 
+    /// Returns a warning once if the record has ignored the model. A replica that only has yet to read a change gets none.
+    pub(crate) fn check_for_late_model(&mut self) -> Option<String> {
+        let state = &self.state;
+        let model = state.model_id()?;
+        let is_proposed =
+            state.is_live() && state.revision.is_some() && !state.has_pending_decisions();
+        if !is_proposed || self.notices.compared_model.replace(model) == Some(model) {
+            return None;
+        }
+        let other = state.model_of_other_replicas()?;
+        Some(format!(
+            "the model {model} is not rolled out, because the group has gone on to {other}; if this is a revert, release the group, and otherwise update the source of this replica"
+        ))
+    }
+
     fn add_store_holds(&self, holds: &mut Holds<'_>) {
         let state = &self.state;
         let clock = &state.settings.clock;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::configuration::ConfigId;
 use crate::group::state::streams::Streams;
 use crate::settings::Settings;
 
@@ -18,6 +19,8 @@ pub(crate) struct Notices {
     /// Another group key has the same name.
     pub(crate) name_clash: Notice,
     pub(crate) too_small: TooSmall,
+    /// The last model that was compared with the record after its proposal.
+    pub(crate) compared_model: Option<ConfigId>,
 }
 
 /// The warning that the group has too few nodes for its settings. Each group is small while its nodes connect, so the warning only

@@ -5,6 +5,7 @@ mod copies;
 mod groups;
 mod judge;
 mod kills;
+mod replacements;
 mod restarts;
 mod standbys;
 mod world;
