@@ -95,6 +95,9 @@ impl ProgressJson {
         let is_meant = |name: &str| group.is_none_or(|group| group == name);
         let steering = histories.steering.as_ref();
         let mut progress = Self::default();
+        progress
+            .counted_replicas
+            .extend(fleet.own_name().map(str::to_owned));
         let mut changed = BTreeMap::new();
         for stored in histories.store.iter().flat_map(|store| store.groups()) {
             if is_meant(&stored.name)
@@ -236,6 +239,10 @@ impl ProgressJson {
         if let Some((group, id)) = other.served.iter().find(differs) {
             self.replicas
                 .push(replica, &format!("serves {id} to group {group:?}"));
+        }
+        // Without the name of this replica, the list would be incomplete.
+        if !self.counted_replicas.is_empty() {
+            self.counted_replicas.push(replica.to_owned());
         }
         self.acked = self.acked.saturating_add(other.acked);
         self.nacked.append(other.nacked);

@@ -235,6 +235,9 @@ pub struct ProgressJson {
     pub held: NamedReasons,
     /// Replicas that are unreachable, or serve another configuration than this one.
     pub replicas: NamedReasons,
+    /// The replicas whose nodes are counted, if they have names. A replica that has never reached the list of replicas is unknown.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub counted_replicas: Vec<String>,
     /// They concern nodes that count as ACKed too.
     #[serde(default)]
     pub notes: Vec<NoteJson>,

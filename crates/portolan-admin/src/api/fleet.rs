@@ -251,6 +251,9 @@ pub struct ProblemJson {
     pub next_step: String,
     #[serde(default)]
     pub commands: Vec<Remedy>,
+    /// For `replicas_differ`: equal on two replicas if they have the same earlier models in the same groups. Only replicas get it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub models: Option<String>,
     /// The replica with the problem, unless it is this one.
     pub replica: Option<String>,
 }

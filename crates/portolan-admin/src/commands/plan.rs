@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use portolan_core::LogLimit;
+use portolan_steering::SteeringError;
 
 use super::Desk;
 use super::request::Signature;
@@ -13,6 +14,8 @@ use crate::groups::group_of;
 use crate::replica::Scope;
 use crate::reply::Problem;
 
+/// The number of groups whose commands wait for the store at the same time.
+pub(super) const MAX_PARALLEL: usize = 64;
 /// The number of listed groups.
 const MAX_GROUPS: usize = 100;
 
@@ -140,5 +143,19 @@ pub(super) fn all_succeeded(results: Vec<(String, Result<(), Problem>)>) -> Resu
                 "the command failed for {failed} of {total} groups, first for {group:?}"
             )))
         }
+    }
+}
+
+pub(super) fn problem(error: SteeringError) -> Problem {
+    let text = LogLimit::cut(&error);
+    match error {
+        SteeringError::UnknownGroup(_)
+        | SteeringError::UnknownConfig(_)
+        | SteeringError::UnknownRevision(_) => Problem::not_found(text),
+        SteeringError::NotStored(_) => Problem::busy(text).with_code("not_stored"),
+        SteeringError::Outdated(_) => {
+            Problem::conflict(format!("nothing happened, because {text}")).with_code("outdated")
+        }
+        _ => Problem::conflict(text),
     }
 }

@@ -1,14 +1,17 @@
 //! Rolls one group or the whole fleet back.
 
-use portolan_steering::{ConfigId, GroupRollback, Revision, SteeringError, Until};
+use portolan_core::LogLimit;
+use portolan_steering::{ConfigId, GroupRollback, Revision, Steering, SteeringError, Until};
 
 use super::Desk;
-use super::plan::{Plan, nothing_to_do};
+use super::plan::{Plan, nothing_to_do, problem};
 use super::request::{Arguments, Signature};
-use super::steering::problem;
 use crate::api::AffectedGroup;
 use crate::history::{Entry, History};
 use crate::reply::Problem;
+
+/// The number of groups with a warning about their endpoints.
+const MAX_WARNINGS: usize = 10;
 
 impl Desk {
     pub(super) fn plan_rollback(&self, arguments: &Arguments) -> Result<Plan, Problem> {
@@ -57,6 +60,7 @@ impl Desk {
                 .then(|| format!("{to} is the newest model, so this only freezes the group")),
         );
         warnings.extend(doubt(target, history.streams_with(to)));
+        warnings.extend(old_endpoints(&steering, &group, to));
         let from = history.replaced_by(to);
         warnings.extend(not_previewed(&history, from.json.id, to));
         warnings.extend(history.updates_since(named).map(|updates| {
@@ -132,6 +136,10 @@ impl Desk {
         }
         let mut warnings = Vec::new();
         warnings.extend(unavailable(&preview.unavailable, others.as_deref()));
+        let changes = preview.changed.iter();
+        let outdated =
+            changes.filter_map(|change| old_endpoints(&steering, &change.group, change.to));
+        warnings.extend(outdated.take(MAX_WARNINGS));
         if preview.unchanged > 0 {
             warnings.push(format!(
                 "groups that keep their configuration, but get no later change either: {}",
@@ -186,6 +194,16 @@ fn unavailable(groups: &[(String, String)], other_replicas: Option<&str>) -> Opt
         ),
         None => format!("groups that cannot be rolled back: {groups}; {effect}"),
     })
+}
+
+/// The warning about the clusters whose endpoints can have moved since the target was stored.
+fn old_endpoints(steering: &Steering, group: &str, to: ConfigId) -> Option<String> {
+    let clusters = steering.clusters_with_recorded_endpoints(group, to);
+    let first = LogLimit::cut(clusters.first()?);
+    Some(format!(
+        "clusters of group {group:?} for which this replica only has the endpoints of an earlier rollout, which may be retired: {}, such as {first:?}; restore their endpoints in the source",
+        clusters.len()
+    ))
 }
 
 fn title(named: &Entry, sent: &Entry) -> String {

@@ -5,17 +5,16 @@ use std::collections::HashSet;
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use portolan_core::LogLimit;
-use portolan_steering::{ConfigId, GroupStatus, HoldCause, Steering, SteeringError};
+use portolan_steering::{ConfigId, FleetStatus, GroupStatus, HoldCause, Steering, SteeringError};
 
 use super::Desk;
-use super::plan::{Plan, all_succeeded, digest, fingerprint, nothing_to_do};
+use super::plan::{MAX_PARALLEL, Plan, all_succeeded, digest, fingerprint, nothing_to_do, problem};
 use super::request::{Arguments, Command, Signature};
+use super::resumed::Resumed;
 use crate::api::AffectedGroup;
 use crate::history::Entry;
 use crate::reply::Problem;
 
-/// The number of groups whose commands wait for the store at the same time.
-const MAX_PARALLEL: usize = 64;
 /// The number of warnings about the quarantines of single groups.
 const MAX_WARNINGS: usize = 20;
 /// The holds that a release can end.
@@ -28,27 +27,35 @@ const RELEASED: [HoldCause; 5] = [
 ];
 
 impl Desk {
-    pub(super) fn plan_release(&self, arguments: &Arguments) -> Result<Plan, Problem> {
+    pub(super) fn plan_release(
+        &self,
+        arguments: &Arguments,
+        resumed: &Resumed,
+    ) -> Result<Plan, Problem> {
         let summary = format!("Release {}", arguments.describe_target());
-        let (mut plan, statuses) = self.plan_each(Command::Release, arguments, summary)?;
-        plan.report.expect = fingerprint(statuses.iter().map(|status| status.model));
-        let is_denied =
-            |status: &&GroupStatus| status.history.first().is_some_and(|model| model.is_denied);
-        if let Some(GroupStatus { name, model, .. }) = statuses.iter().find(is_denied) {
+        let (mut plan, statuses) = self.plan_each(Command::Release, arguments, summary, resumed)?;
+        plan.report.expect = fingerprint(statuses.iter().map(|status| resumed.model_for(status)));
+        if let Some(status) = statuses.iter().find(|status| resumed.is_denied(status)) {
+            let name = &status.name;
+            let model = resumed.model_for(status);
             let warning = format!(
                 "the model {model} of group {name:?} is still the one that was rolled back"
             );
             plan.report.warnings.push(warning);
         }
         let steering = self.steering()?;
-        let lagging = statuses.iter().filter_map(|status| lag(&steering, status));
+        let lagging = statuses
+            .iter()
+            .filter_map(|status| resumed.warning(&steering, status));
         plan.report.warnings.extend(lagging.take(MAX_WARNINGS));
         if let [status] = &statuses[..] {
             let history = self.histories.of(&status.name)?;
-            // This replica can lack the configuration that the nodes have.
+            // This replica can lack the configuration that the nodes have, and the model of another replica.
             let served = history.find(&status.served.to_string()).ok();
-            plan.report.diff = served.map(|served| served.preview_to(history.model()));
-            plan.report.warnings.extend(withheld(history.model()));
+            if let Ok(sent) = history.find(&resumed.model_for(status).to_string()) {
+                plan.report.diff = served.map(|served| served.preview_to(sent));
+                plan.report.warnings.extend(withheld(sent));
+            }
         }
         Ok(plan)
     }
@@ -61,7 +68,8 @@ impl Desk {
         let completes = command == Command::CompleteRollout;
         let verb = if completes { "Complete" } else { "Cancel" };
         let summary = format!("{verb} the rollout in {}", arguments.describe_target());
-        let (mut plan, statuses) = self.plan_each(command, arguments, summary)?;
+        let (mut plan, statuses) =
+            self.plan_each(command, arguments, summary, &Resumed::default())?;
         let targets = || {
             statuses
                 .iter()
@@ -99,8 +107,12 @@ impl Desk {
             "Send the quarantined resources of {} again",
             arguments.describe_target()
         );
-        let (mut plan, statuses) =
-            self.plan_each(Command::ReleaseQuarantine, arguments, summary)?;
+        let (mut plan, statuses) = self.plan_each(
+            Command::ReleaseQuarantine,
+            arguments,
+            summary,
+            &Resumed::default(),
+        )?;
         let mut sent = Vec::new();
         let mut warnings = Vec::new();
         for status in &statuses {
@@ -156,6 +168,7 @@ impl Desk {
         command: Command,
         arguments: &Arguments,
         summary: String,
+        resumed: &Resumed,
     ) -> Result<(Plan, Vec<GroupStatus>), Problem> {
         let steering = self.steering()?;
         let is_for_all = arguments.all;
@@ -169,7 +182,7 @@ impl Desk {
         };
         let selected = statuses.into_iter().filter_map(|status| {
             let name = status.name.clone();
-            let effect = effect(command, &status)?;
+            let effect = effect(command, &status, resumed)?;
             Some((status, AffectedGroup { name, effect }))
         });
         let (statuses, mut groups): (Vec<_>, Vec<_>) = selected.unzip();
@@ -191,21 +204,11 @@ impl Desk {
         if groups.is_empty() && !(is_for_all && command == Command::Release && is_fleet_held()) {
             return Err(nothing);
         }
-        let shared = statuses.first().and_then(|status| shared(command, status));
+        let mut warning = None;
         if let Some(status) = statuses.first().filter(|_| !is_for_all) {
-            groups.extend(companions(&steering, command, status));
+            groups.extend(companions(&steering, command, status, resumed));
+            warning = shared(command, status).and_then(|id| of_shared_rollout(&fleet, id));
         }
-        let shared = fleet
-            .rollouts
-            .iter()
-            .find(|rollout| Some(rollout.id) == shared && rollout.groups > 1);
-        let warning = shared.filter(|_| !is_for_all).map(|rollout| {
-            let groups = rollout.groups;
-            let names = LogLimit::cut(rollout.names.join(", "));
-            format!(
-                "{groups} groups share this rollout, and the command acts on all of them: {names}"
-            )
-        });
         let outdated = if command.sends_model() {
             self.check_models(arguments, &statuses)?
         } else {
@@ -220,11 +223,19 @@ impl Desk {
         };
         let names = statuses
             .iter()
+            .filter(|status| !resumed.includes(&status.name))
             .map(|status| (status.name.clone(), sent(status)));
         let names: Vec<_> = names.collect();
+        let resumed = resumed.clone();
         let action = move |signature: Signature| async move {
-            let has_effect =
-                give_all(signature.sign(&steering), command, names, is_for_all).await?;
+            let has_effect = give_all(
+                signature.sign(&steering),
+                command,
+                names,
+                is_for_all,
+                &resumed,
+            )
+            .await?;
             if has_effect { Ok(()) } else { Err(nothing) }
         };
         let mut plan = self.new_plan(summary, groups, action);
@@ -235,12 +246,14 @@ impl Desk {
     }
 }
 
-/// The warning if a release sends a model that the group has left.
-fn lag(steering: &Steering, status: &GroupStatus) -> Option<String> {
-    let GroupStatus { name, model, .. } = status;
-    let other = steering.placement(name)?.other_model?;
+/// The warning if a command for one group acts on others too.
+fn of_shared_rollout(fleet: &FleetStatus, id: ConfigId) -> Option<String> {
+    let mut rollouts = fleet.rollouts.iter();
+    let rollout = rollouts.find(|rollout| rollout.id == id && rollout.groups > 1)?;
+    let groups = rollout.groups;
+    let names = LogLimit::cut(rollout.names.join(", "));
     Some(format!(
-        "this replica lags: group {name:?} has gone on to {other}, but the release sends {model} to the nodes of all replicas"
+        "{groups} groups share this rollout, and the command acts on all of them: {names}"
     ))
 }
 
@@ -280,7 +293,7 @@ fn of_canaries(status: &GroupStatus, target: &Entry) -> String {
 }
 
 /// `None` if the command would not change the group.
-fn effect(command: Command, status: &GroupStatus) -> Option<String> {
+fn effect(command: Command, status: &GroupStatus, resumed: &Resumed) -> Option<String> {
     let of = |cause: HoldCause| status.holds.iter().filter(move |hold| hold.cause == cause);
     match command {
         Command::Release => {
@@ -289,7 +302,10 @@ fn effect(command: Command, status: &GroupStatus) -> Option<String> {
             // A group without nodes has no hold for a rollback that a change can end.
             let now =
                 now.or_else(|| Some(format!("rollback {}", status.rollback.as_ref()?.reason)))?;
-            Some(format!("gets the model {}; now: {now}", status.model))
+            Some(format!(
+                "gets the model {}; now: {now}",
+                resumed.model_for(status)
+            ))
         }
         Command::ReleaseQuarantine => {
             let holds = [HoldCause::Quarantine, HoldCause::Probing]
@@ -335,7 +351,12 @@ fn shared(command: Command, status: &GroupStatus) -> Option<ConfigId> {
 }
 
 /// The other groups on this replica that a command for this group changes, because they share its rollout.
-fn companions(steering: &Steering, command: Command, own: &GroupStatus) -> Vec<AffectedGroup> {
+fn companions(
+    steering: &Steering,
+    command: Command,
+    own: &GroupStatus,
+    resumed: &Resumed,
+) -> Vec<AffectedGroup> {
     let Some(id) = shared(command, own) else {
         return Vec::new();
     };
@@ -345,7 +366,7 @@ fn companions(steering: &Steering, command: Command, own: &GroupStatus) -> Vec<A
         .statuses()
         .filter(is_companion)
         .filter_map(|status| {
-            let effect = effect(command, &status)?;
+            let effect = effect(command, &status, resumed)?;
             let name = status.name;
             Some(AffectedGroup { name, effect })
         });
@@ -358,9 +379,11 @@ async fn give_all(
     command: Command,
     mut groups: Vec<(String, Option<ConfigId>)>,
     is_for_all: bool,
+    resumed: &Resumed,
 ) -> Result<bool, Problem> {
+    let has_reverted = resumed.release_reverted(&steering).await?;
     let of_fleet = match command {
-        Command::Release if is_for_all => steering.release_fleet().await,
+        Command::Release if is_for_all => steering.resume_fleet().await,
         Command::ReleaseQuarantine if is_for_all => steering.release_fleet_quarantine().await,
         _ => Err(SteeringError::NothingToRelease),
     };
@@ -369,7 +392,7 @@ async fn give_all(
     groups.retain(|(group, _)| {
         let status = steering
             .status(group)
-            .filter(|status| effect(command, status).is_some());
+            .filter(|status| effect(command, status, resumed).is_some());
         status.is_some_and(|status| shared(command, &status).is_none_or(|id| seen.insert(id)))
     });
     let commands = iter(groups).map(move |(name, sent)| {
@@ -377,8 +400,9 @@ async fn give_all(
         give(steering, command, name)
     });
     let results: Vec<_> = commands.buffer_unordered(MAX_PARALLEL).collect().await;
-    let has_effect =
-        of_fleet.is_ok() || results.iter().any(|(_, result)| matches!(result, Ok(true)));
+    let has_effect = has_reverted
+        || of_fleet.is_ok()
+        || results.iter().any(|(_, result)| matches!(result, Ok(true)));
     let results = results
         .into_iter()
         .map(|(name, result)| (name, result.map(drop).map_err(problem)));
@@ -404,19 +428,5 @@ async fn give(
     match result {
         Err(SteeringError::NoRollout) => (group, Ok(false)),
         result => (group, result),
-    }
-}
-
-pub(super) fn problem(error: SteeringError) -> Problem {
-    let text = LogLimit::cut(&error);
-    match error {
-        SteeringError::UnknownGroup(_)
-        | SteeringError::UnknownConfig(_)
-        | SteeringError::UnknownRevision(_) => Problem::not_found(text),
-        SteeringError::NotStored(_) => Problem::busy(text).with_code("not_stored"),
-        SteeringError::Outdated(_) => {
-            Problem::conflict(format!("nothing happened, because {text}")).with_code("outdated")
-        }
-        _ => Problem::conflict(text),
     }
 }

@@ -180,7 +180,7 @@ const ADVICE: [(DiagnosisKind, &str, &str); 24] = [
     ),
     (
         DiagnosisKind::ReplicasDiffer,
-        "Replicas have different models",
+        "A replica has an earlier model",
         "The source of the named replica lags: bring it up to date. Until then, its nodes get its old endpoints and secrets. If its model is the one that you want, run `portolan release` for the group against that replica.",
     ),
     (

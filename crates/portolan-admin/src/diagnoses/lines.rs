@@ -66,6 +66,7 @@ fn line(first: &Diagnosis) -> ProblemJson {
         withheld_count: 0,
         next_step: next_step.to_owned(),
         commands: Vec::new(),
+        models: None,
         replica: None,
     }
 }

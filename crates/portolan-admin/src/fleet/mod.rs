@@ -2,6 +2,7 @@
 
 mod assignments;
 mod drains;
+mod earlier_models;
 mod listed_node;
 mod notes;
 mod reading;
@@ -100,6 +101,15 @@ impl Fleet {
             of_replica: Mutex::default(),
             waiting: Semaphore::new(MAX_WAITING),
         }
+    }
+
+    /// Whether the replicas are listed. A list with only this replica shows that there is no other one.
+    pub(crate) fn knows_replicas(&self) -> bool {
+        !self.replicas.except(None).is_empty()
+    }
+
+    pub(crate) fn own_name(&self) -> Option<&str> {
+        self.replica.as_deref()
     }
 
     /// The other replicas that a request with this scope covers.

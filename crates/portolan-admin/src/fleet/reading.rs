@@ -7,12 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use http::HeaderValue;
-use portolan_steering::HoldCause;
 use tokio::time::Instant;
 
 use super::assignments::Assignments;
 use super::listed_node::ListedNode;
-use super::{ConnectedGroups, Fleet, Notes};
+use super::{ConnectedGroups, Fleet, Notes, earlier_models};
 use crate::api::{Attention, FleetJson, NodeCounts, NodeState, PATIENCE, ProblemJson, ReplicaJson};
 use crate::diagnoses::{Diagnosis, DiagnosisKind, lines};
 use crate::replica::{Replica, Scope};
@@ -39,11 +38,7 @@ impl Reading {
         let mut others = ListedNode::of_ended_streams(&fleet.xds, now);
         let diagnoses = fleet.origins.diagnoses();
         let mut problems = lines(&diagnoses);
-        if scope == Scope::Fleet
-            && let Some(name) = &fleet.replica
-        {
-            name_lagging_replica(&mut problems, name);
-        }
+        earlier_models::identify(&mut problems, &diagnoses);
         let mut notes = Notes::default();
         let mut other_replicas = Vec::new();
         for answer in answers {
@@ -62,8 +57,9 @@ impl Reading {
                 elsewhere.insert(node.id.clone(), replica.clone());
             }
         }
-        // Other replicas may have the nodes.
         if scope == Scope::Fleet {
+            earlier_models::compare(&mut problems, fleet, answers.len());
+            // Other replicas may have the nodes.
             problems.extend(lines(&lost_nodes(fleet, &nodes, now)));
         }
         let steering = fleet.origins.steering.as_ref();
@@ -98,15 +94,6 @@ impl Reading {
     /// The replica of a node, unless it is this one.
     pub(crate) fn replica_of(&self, node: &str) -> Option<&Replica> {
         self.elsewhere.get(node)
-    }
-}
-
-/// Only the problems of other replicas have a name. Behind a load balancer, the reader cannot know which replica has answered.
-fn name_lagging_replica(own_problems: &mut [ProblemJson], name: &str) {
-    for problem in own_problems {
-        if problem.cause == HoldCause::ReplicasDiffer.name() {
-            problem.reason += &format!("; this replica is {name}");
-        }
     }
 }
 

@@ -19,6 +19,7 @@ mod on_call;
 mod operators;
 mod page;
 mod released;
+mod replaced;
 mod replicas;
 mod secrets;
 mod shared_history;

@@ -121,7 +121,10 @@ impl Watch<'_> {
             lines.table(["NAME", "STATE", "REASON"], rows);
             lines.notes(&progress.notes, now);
             lines.gap();
-            lines.add(verdict);
+            match counted(progress) {
+                Some(counted) if exit == Exit::Good => lines.add(format!("{verdict} {counted}")),
+                _ => lines.add(verdict),
+            }
         });
         exit
     }
@@ -133,6 +136,20 @@ impl Watch<'_> {
             lines.print();
         }
     }
+}
+
+/// The others do not know a replica that has started without access to etcd, so only the operator can notice that one is missing.
+fn counted(progress: &ProgressJson) -> Option<String> {
+    let names = &progress.counted_replicas;
+    if names.is_empty() {
+        return None;
+    }
+    let nodes = count(progress.acked as u64, "node");
+    let replicas = count(names.len() as u64, "replica");
+    Some(format!(
+        "Counted {nodes} on {replicas}: {}.",
+        names.join(", ")
+    ))
 }
 
 /// As after a restart without a valid source. Only the listed nodes can be judged.
