@@ -33,6 +33,10 @@ impl Budget {
         !self.is_spent()
     }
 
+    pub(crate) fn left(&self) -> u64 {
+        self.left.get()
+    }
+
     pub(crate) fn is_spent(&self) -> bool {
         self.left.get() == 0
     }

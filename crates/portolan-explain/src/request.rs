@@ -193,8 +193,8 @@ impl HttpRequest {
 
     /// Empty without TLS, and for an IP address.
     pub(crate) fn server_name(&self) -> String {
-        if self.is_tls && parse_address(&self.host).is_none() {
-            self.host.trim_end_matches('.').to_ascii_lowercase()
+        if self.is_tls {
+            server_name_of(&self.host)
         } else {
             String::new()
         }
@@ -323,4 +323,12 @@ pub(crate) fn quote(word: &str) -> Cow<'_, str> {
     } else {
         format!("'{}'", word.replace('\'', r"'\''")).into()
     }
+}
+
+/// The server name that a TLS client sends for the host of a URL. It is empty for an IP address.
+pub(crate) fn server_name_of(host: &str) -> String {
+    if parse_address(host).is_some() {
+        return String::new();
+    }
+    host.trim_end_matches('.').to_ascii_lowercase()
 }

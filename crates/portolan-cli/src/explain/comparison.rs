@@ -1,6 +1,6 @@
 //! Compares two sets of files, group by group. The result is the JSON of `portolan plan`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use portolan::core::Snapshot;
 use portolan::core::well_known::CLUSTER;
@@ -139,9 +139,14 @@ fn add(all: &mut Vec<Value>, entries: &[Value], group: Option<Option<&str>>, fie
     let Some(group) = group else {
         return all.extend_from_slice(entries);
     };
+    let key = |entry: &Value| Vec::from_iter(fields.iter().map(|field| entry[field].to_string()));
+    // The drains have no limit: there can be one for each chain.
+    let mut positions = HashMap::new();
+    for (at, known) in all.iter().enumerate() {
+        positions.entry(key(known)).or_insert(at);
+    }
     for entry in entries {
-        let is_same = |other: &Value| fields.iter().all(|field| entry[field] == other[field]);
-        let at = all.iter().position(is_same).unwrap_or_else(|| {
+        let at = *positions.entry(key(entry)).or_insert_with(|| {
             all.push(entry.clone());
             all.len() - 1
         });

@@ -6,13 +6,12 @@
 //!
 //! A load balancer puts its own address and port into a PROXY header. The evaluator assumes that these are those of the URL.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use portolan_core::well_known::LISTENER;
 
 use super::Evaluator;
 use crate::HttpRequest;
-use crate::model::listener::ListenerModel;
 use crate::request::default_port;
 
 #[derive(Clone, Copy, Debug)]
@@ -57,15 +56,11 @@ impl Evaluator {
                     ..arrival
                 })
             }
-            ListenerChoice::Missing => {
-                let mut takers = (0..self.listeners.len())
-                    .filter(|at| self.listeners[*at].hands_over && self.listeners[*at].is_bound);
-                match (takers.next(), takers.next()) {
-                    (Some(only), None) => self.redirect(only, address, request.port()),
-                    (Some(_), Some(_)) => ListenerChoice::Ambiguous(request.port()),
-                    (None, _) => ListenerChoice::Missing,
-                }
-            }
+            ListenerChoice::Missing => match self.listener_index.for_other_ports[..] {
+                [] => ListenerChoice::Missing,
+                [only] => self.redirect(only, address, request.port()),
+                _ => ListenerChoice::Ambiguous(request.port()),
+            },
             choice => choice,
         }
     }
@@ -73,24 +68,21 @@ impl Evaluator {
     /// The values of `--connect-to` that decide an ambiguous choice, each with its listener. A sidecar has many, so the
     /// listeners that name the host of the request are first.
     pub(crate) fn candidates(&self, request: &HttpRequest, port: u16) -> Vec<String> {
-        let has_port =
-            |listener: &ListenerModel| listener.addresses.iter().any(|own| own.1 == port);
-        let is_port_taken = self.listeners.iter().any(has_port);
-        let mut found = Vec::new();
-        for listener in &self.listeners {
-            let name = &listener.place.name;
-            for &(address, own_port) in &listener.addresses {
-                let is_candidate = if is_port_taken {
-                    own_port == port
-                } else {
-                    listener.hands_over && listener.is_bound
-                };
-                if is_candidate {
-                    let socket = SocketAddr::new(address, own_port);
-                    let is_likely = self.listener_mentions(name, &request.host);
-                    found.push((!is_likely, format!("::{socket} for {name}")));
-                }
+        let mut sockets = Vec::new();
+        for &(at, address) in self.listener_index.on_port(port) {
+            sockets.push((at, SocketAddr::new(address, port)));
+        }
+        if sockets.is_empty() {
+            for &at in &self.listener_index.for_other_ports {
+                let addresses = self.listeners[at].addresses.iter();
+                sockets.extend(addresses.map(|socket| (at, SocketAddr::from(*socket))));
             }
+        }
+        let mut found = Vec::new();
+        for (at, socket) in sockets {
+            let name = &self.listeners[at].place.name;
+            let is_likely = self.listener_mentions(name, &request.host);
+            found.push((!is_likely, format!("::{socket} for {name}")));
         }
         found.sort_by_key(|(is_unlikely, _)| *is_unlikely);
         found.into_iter().map(|(_, text)| text).collect()
@@ -122,20 +114,7 @@ impl Evaluator {
 
     /// A listener with the exact address wins over one with a wildcard. Without an address, IPv4 wins.
     fn listener_at(&self, address: Option<IpAddr>, port: u16) -> ListenerChoice {
-        let hands_over = self.listeners.iter().any(|listener| listener.hands_over);
-        let mut sockets = Vec::new();
-        let mut compat_sockets = Vec::new();
-        for (at, listener) in self.listeners.iter().enumerate() {
-            if listener.is_bound || hands_over {
-                let on_port = listener.addresses.iter().filter(|own| own.1 == port);
-                sockets.extend(on_port.map(|(ip, _)| (at, *ip)));
-                let on_port = listener.compat_addresses.iter().filter(|own| own.1 == port);
-                compat_sockets.extend(on_port.map(|(ip, _)| (at, *ip)));
-            }
-        }
-        if address.is_some() {
-            sockets.extend(&compat_sockets);
-        }
+        let index = &self.listener_index;
         let one = |listener, address| {
             ListenerChoice::One(Arrival {
                 listener,
@@ -144,28 +123,34 @@ impl Evaluator {
                 redirected_to: None,
             })
         };
-        let wildcard = |is_ipv4| {
-            let mut all = sockets.iter();
-            all.find(|(_, ip)| ip.is_unspecified() && ip.is_ipv4() == is_ipv4)
-        };
         if let Some(address) = address {
-            let exact = sockets.iter().find(|(_, ip)| *ip == address);
-            return match exact.or_else(|| wildcard(address.is_ipv4())) {
-                // The chains of a listener on `::ffff:192.0.2.7` see that address. Those of one on `::` see IPv4.
-                Some(socket @ (at, IpAddr::V4(own)))
-                    if !own.is_unspecified() && compat_sockets.contains(socket) =>
-                {
-                    one(*at, Some(own.to_ipv6_mapped().into()))
-                }
-                Some((at, _)) => one(*at, Some(address)),
-                None => ListenerChoice::Missing,
+            let wildcard = match address {
+                IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
             };
+            let exact = index.on_socket(address, port);
+            let Some(at) = exact.or_else(|| index.on_socket(wildcard, port)) else {
+                return ListenerChoice::Missing;
+            };
+            // The chains of a listener on `::ffff:192.0.2.7` see that address. Those of one on `::` see IPv4.
+            if let IpAddr::V4(own) = address
+                && !own.is_unspecified()
+                && self.listeners[at]
+                    .compat_addresses
+                    .contains(&(address, port))
+            {
+                return one(at, Some(own.to_ipv6_mapped().into()));
+            }
+            return one(at, Some(address));
         }
+        let mut sockets = index.on_port(port).to_vec();
+        sockets.retain(|(at, _)| index.is_reachable(&self.listeners[*at]));
         let Some(&(first, first_ip)) = sockets.first() else {
             return ListenerChoice::Missing;
         };
         if sockets.iter().all(|(_, ip)| ip.is_unspecified()) {
-            return one(wildcard(true).map_or(first, |(at, _)| *at), None);
+            let ipv4 = sockets.iter().find(|(_, ip)| ip.is_ipv4());
+            return one(ipv4.map_or(first, |(at, _)| *at), None);
         }
         // A listener without a socket stands for one of the many destinations that a sidecar can have on this port.
         let is_only_destination =

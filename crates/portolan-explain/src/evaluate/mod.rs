@@ -26,6 +26,7 @@ pub(crate) use self::way::{Detail, harmless_flag, remedy};
 use crate::budget::{Budget, CompiledBytes, STEPS_OF_A_REQUEST};
 use crate::model::FieldPlace;
 use crate::model::listener::ListenerModel;
+use crate::model::listener_index::ListenerIndex;
 use crate::model::manager::RouteSource;
 use crate::model::readers::OpaqueReader;
 use crate::model::table::RouteTable;
@@ -39,6 +40,7 @@ pub struct Evaluator {
     /// Its listeners, routes and filters have no `TypedStruct` of a known type.
     pub(crate) snapshot: Snapshot,
     pub(crate) listeners: Vec<ListenerModel>,
+    pub(crate) listener_index: ListenerIndex,
     tables: HashMap<String, OnceLock<Option<RouteTable>>>,
     /// Those of the clusters that a comparison has reached.
     cluster_readers: Mutex<HashMap<String, Vec<OpaqueReader>>>,
@@ -57,11 +59,13 @@ impl Evaluator {
         let all = |url| snapshot.set(url).into_iter().flat_map(|set| set.iter());
         let listeners = LISTENER;
         let routes = ROUTE;
+        let listeners: Vec<_> = all(&listeners)
+            .map(|listener| ListenerModel::new(listener, snapshot))
+            .collect();
         Self {
             snapshot: snapshot.clone(),
-            listeners: all(&listeners)
-                .map(|listener| ListenerModel::new(listener, snapshot))
-                .collect(),
+            listener_index: ListenerIndex::new(&listeners),
+            listeners,
             tables: all(&routes)
                 .map(|table| (table.name().to_string(), OnceLock::new()))
                 .collect(),

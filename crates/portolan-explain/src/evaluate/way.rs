@@ -65,7 +65,7 @@ impl<'a> Way<'a> {
     }
 
     pub(super) fn follow(mut self) -> Explanation {
-        self.budget.spend(5_000 + self.evaluator.listeners.len());
+        self.budget.spend(5_000);
         match self.request.assumed_protocol.as_deref() {
             Some("") => self.doubt("this way is for a client that does not use HTTP"),
             Some(protocol) => self.doubt(format_args!(
@@ -215,6 +215,8 @@ impl<'a> Way<'a> {
     fn find_no_listener(&mut self, port: u16) {
         let listeners = &self.evaluator.listeners;
         let sockets = listeners.iter().flat_map(|listener| &listener.addresses);
+        let index = &self.evaluator.listener_index;
+        self.budget.spend(index.without_port.len());
         let shown: Vec<_> = sockets
             .take(5)
             .map(|socket| std::net::SocketAddr::from(*socket).to_string())
@@ -224,16 +226,19 @@ impl<'a> Way<'a> {
             listener.is_api
                 && (shown.is_empty() || listener.place.name.contains(&self.request.host))
         };
-        if listeners.iter().any(may_be_meant) {
+        if index
+            .without_port
+            .iter()
+            .any(|at| may_be_meant(&listeners[*at]))
+        {
             return self.doubt("the evaluator does not model the listeners of gRPC clients");
         }
         if !shown.is_empty() {
             self.step("listeners", shown.join(", "), None);
         }
         let mut reason = format!("nothing listens on port {port}");
-        let mut sockets = listeners.iter().flat_map(|listener| &listener.addresses);
         if let Some(address) = self.request.address()
-            && sockets.any(|socket| socket.1 == port)
+            && !index.on_port(port).is_empty()
         {
             reason = format!("{reason} of {address}");
         }
@@ -262,8 +267,7 @@ impl<'a> Way<'a> {
             let reason = format!("the evaluator does not model the listener filter {name}");
             self.doubt_filter(name, reason);
         }
-        self.budget.spend(listener.chains.len() * 10);
-        let choice = listener.choose(self.request, arrival.address, arrival.port);
+        let choice = listener.choose(self.request, arrival.address, arrival.port, self.budget);
         if let Some(criterion) = choice.doubt {
             self.is_chain_certain = false;
             let mut reason = format!("the filter chain depends on {criterion}");
@@ -367,11 +371,8 @@ pub(crate) fn harmless_flag(filter: &str) -> String {
 
 fn destination_ranges(listener: &ListenerModel) -> Vec<String> {
     let mut ranges = BTreeSet::new();
-    for chain in &listener.chains {
-        for range in &chain.matcher.prefix_ranges {
-            let len = range.prefix_len.unwrap_or_default();
-            ranges.insert(format!("{}/{len}", range.address_prefix));
-        }
+    for (start, len) in &listener.index().ranges {
+        ranges.insert(format!("{start}/{len}"));
     }
     ranges.into_iter().collect()
 }

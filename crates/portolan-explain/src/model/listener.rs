@@ -2,10 +2,11 @@
 
 use std::mem::take;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::OnceLock;
 
 use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
-use portolan_types::envoy::config::core::v3::{Address, CidrRange, SocketAddress, address};
+use portolan_types::envoy::config::core::v3::{Address, SocketAddress, address};
 use portolan_types::envoy::config::listener::v3::listener_filter::ConfigType;
 use portolan_types::envoy::config::listener::v3::listener_filter_chain_match_predicate::Rule;
 use portolan_types::envoy::config::listener::v3::{
@@ -14,12 +15,14 @@ use portolan_types::envoy::config::listener::v3::{
 use prost::Message as _;
 
 use super::chain::ListenerChain;
+use super::chain_index::{ChainIndex, ChainsByName};
 use super::filter_use::FilterUse;
 use super::filters::discovered;
 use super::sight::Sight;
 use super::unmodelled::UnmodelledFields;
 use super::{FieldPlace, digest, extension_type, tuning};
 use crate::HttpRequest;
+use crate::budget::Budget;
 
 /// The packages of the listener filters that the evaluator knows, besides the inspectors.
 const KEEP_THE_CHAIN: [&str; 4] = [
@@ -61,6 +64,7 @@ pub(crate) struct ListenerModel {
     pub(crate) other_fields: UnmodelledFields,
     pub(crate) tuning: UnmodelledFields,
     has_default: bool,
+    index: OnceLock<ChainIndex>,
     tls_inspectors: Vec<Inspector>,
     http_inspectors: Vec<Inspector>,
 }
@@ -125,6 +129,7 @@ impl ListenerModel {
             tuning: UnmodelledFields::default(),
             place,
             has_default,
+            index: OnceLock::new(),
             tls_inspectors: Vec::new(),
             http_inspectors: Vec::new(),
         };
@@ -195,41 +200,52 @@ impl ListenerModel {
         self.restores_destination = true;
     }
 
+    pub(crate) fn index(&self) -> &ChainIndex {
+        self.index.get_or_init(|| {
+            let has_ipv6 = self.addresses.iter().any(|(address, _)| address.is_ipv6());
+            ChainIndex::new(self.matched_chains(), has_ipv6)
+        })
+    }
+
+    /// All but the default chain.
+    fn matched_chains(&self) -> &[ListenerChain] {
+        &self.chains[..self.chains.len() - usize::from(self.has_default)]
+    }
+
+    /// The chains that are left for a destination, whose address can be unknown.
+    pub(crate) fn chains_at(&self, address: Option<IpAddr>, port: u16) -> Option<&ChainsByName> {
+        Some(self.index().group(address, port)?.by_name(&self.chains))
+    }
+
     /// `address` and `port` are the destination. The address can be unknown.
     pub(crate) fn choose(
         &self,
         request: &HttpRequest,
         address: Option<IpAddr>,
         port: u16,
+        budget: &Budget,
     ) -> ChainChoice {
         let runs =
             |inspectors: &[Inspector]| inspectors.iter().any(|inspector| inspector.runs_for(port));
         let is_inspected = request.is_tls && runs(&self.tls_inspectors);
         let is_detected_as_http = !request.is_tls && runs(&self.http_inspectors);
-        let matched = &self.chains[..self.chains.len() - usize::from(self.has_default)];
-        let mut chains = Narrowing {
-            left: matched
-                .iter()
-                .map(|chain| &chain.matcher)
-                .enumerate()
-                .collect(),
-            doubt: None,
+        let name = if is_inspected {
+            request.server_name()
+        } else {
+            String::new()
         };
-        let port = u32::from(port);
-        chains.keep(|matcher| {
-            matcher
-                .destination_port
-                .map_or(Some(0), |own| (own == port).then_some(1))
-        });
-        match address {
-            Some(address) => chains.keep(|matcher| longest_range(&matcher.prefix_ranges, address)),
-            None => chains.undecided(DESTINATION, |matcher| {
-                !matcher.prefix_ranges.is_empty() && !self.is_within(&matcher.prefix_ranges)
-            }),
-        }
-        let name = is_inspected.then_some(request.server_name());
-        chains
-            .keep(|matcher| name_rank(&matcher.server_names, name.as_deref().unwrap_or_default()));
+        let candidates = self
+            .chains_at(address, port)
+            .map_or(&[][..], |chains| chains.find(&name));
+        budget.spend(candidates.len() * 10);
+        let lacks_address = address.is_none() && self.index().depends_on_address(port);
+        let mut chains = Narrowing {
+            left: candidates
+                .iter()
+                .map(|&at| (at, &self.chains[at].matcher))
+                .collect(),
+            doubt: lacks_address.then_some(DESTINATION),
+        };
         let transport = if is_inspected { "tls" } else { "raw_buffer" };
         chains.keep(|matcher| match matcher.transport_protocol.as_str() {
             "" => Some(0),
@@ -253,7 +269,7 @@ impl ListenerModel {
                 || !matcher.source_prefix_ranges.is_empty()
                 || !matcher.source_ports.is_empty()
         });
-        let default = self.has_default.then_some(matched.len());
+        let default = self.has_default.then_some(self.matched_chains().len());
         ChainChoice {
             chain: chains.left.first().map(|(at, _)| *at).or(default),
             doubt: chains.doubt,
@@ -262,23 +278,7 @@ impl ListenerModel {
 
     /// Whether the destination in a PROXY header can decide about the chain.
     pub(crate) fn matches_proxy_header(&self) -> bool {
-        let mut matchers = self.chains.iter().map(|chain| &chain.matcher);
-        self.reads_proxy_header
-            && matchers.any(|own| own.destination_port.is_some() || !own.prefix_ranges.is_empty())
-    }
-
-    /// Whether the ranges contain each destination of this listener, as those of Istio's passthrough chains do.
-    fn is_within(&self, ranges: &[CidrRange]) -> bool {
-        let has_all_of = |is_ipv4: bool| {
-            ranges.iter().any(|range| {
-                let start = range.address_prefix.parse::<IpAddr>();
-                range.prefix_len.unwrap_or_default() == 0
-                    && start.is_ok_and(|start| start.is_ipv4() == is_ipv4)
-            })
-        };
-        // An IPv6 socket can also take IPv4 connections.
-        let has_ipv6 = self.addresses.iter().any(|(address, _)| address.is_ipv6());
-        has_all_of(true) && (!has_ipv6 || has_all_of(false))
+        self.reads_proxy_header && self.index().has_destinations()
     }
 }
 
@@ -344,44 +344,6 @@ fn protocol_rank(protocols: &[String], protocol: &str) -> Option<usize> {
         Some(1)
     } else {
         None
-    }
-}
-
-fn name_rank(names: &[String], name: &str) -> Option<usize> {
-    let rank = |own: &String| match own.strip_prefix('*') {
-        Some(suffix) => {
-            let start = name.len().checked_sub(suffix.len()).filter(|at| *at > 0)?;
-            name.get(start..)?
-                .eq_ignore_ascii_case(suffix)
-                .then_some(suffix.len())
-        }
-        None => own.eq_ignore_ascii_case(name).then_some(usize::MAX),
-    };
-    if names.is_empty() {
-        Some(0)
-    } else {
-        names.iter().filter_map(rank).max()
-    }
-}
-
-fn longest_range(ranges: &[CidrRange], address: IpAddr) -> Option<usize> {
-    let rank = |range: &CidrRange| {
-        let common = match (range.address_prefix.parse().ok()?, address) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros()
-            }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                (own.to_bits() ^ other.to_bits()).leading_zeros()
-            }
-            _ => return None,
-        };
-        let len = range.prefix_len.unwrap_or_default();
-        (common >= len).then_some(len as usize)
-    };
-    if ranges.is_empty() {
-        Some(0)
-    } else {
-        ranges.iter().filter_map(rank).max()
     }
 }
 

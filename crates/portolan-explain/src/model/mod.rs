@@ -1,12 +1,14 @@
 //! Envoy's configuration in the form that evaluation and search need. Each part is decoded at its first use.
 
 pub(crate) mod chain;
+pub(crate) mod chain_index;
 pub(crate) mod filter_use;
 pub(crate) mod filter_work;
 pub(crate) mod filters;
 pub(crate) mod health_check;
 pub(crate) mod intake;
 pub(crate) mod listener;
+pub(crate) mod listener_index;
 pub(crate) mod manager;
 pub(crate) mod opaque;
 pub(crate) mod path;

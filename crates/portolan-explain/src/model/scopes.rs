@@ -1,5 +1,7 @@
 //! Scoped routes: headers form a key, and the key selects a route configuration.
 
+use std::collections::HashMap;
+
 use portolan_core::Snapshot;
 use portolan_core::well_known::SCOPED_ROUTE;
 use portolan_types::envoy::config::route::v3::ScopedRouteConfiguration;
@@ -20,6 +22,8 @@ use super::table::RouteTable;
 pub(crate) struct ScopeModel {
     pub(crate) extractors: Vec<HeaderValueExtractor>,
     pub(crate) scopes: Vec<RouteScope>,
+    /// The position of the first scope with each key.
+    by_key: HashMap<Vec<String>, usize>,
 }
 
 #[derive(Debug)]
@@ -83,11 +87,17 @@ impl ScopeModel {
                 place,
             }
         };
+        let scopes: Vec<_> = scopes.into_iter().map(scope).collect();
+        let mut by_key = HashMap::new();
+        for (at, scope) in scopes.iter().enumerate() {
+            by_key.entry(scope.key.clone()).or_insert(at);
+        }
         Self {
             extractors: extractors
                 .map(|fragment_builder::Type::HeaderValueExtractor(extractor)| extractor)
                 .collect(),
-            scopes: scopes.into_iter().map(scope).collect(),
+            scopes,
+            by_key,
         }
     }
 
@@ -102,7 +112,7 @@ impl ScopeModel {
                 None => return Ok(None),
             }
         }
-        Ok(self.scopes.iter().find(|scope| scope.key == key))
+        Ok(self.by_key.get(&key).map(|at| &self.scopes[*at]))
     }
 
     /// Headers that select a scope.

@@ -1,30 +1,28 @@
 //! The connections that can meet different filter chains.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use portolan_core::well_known::EXTENSION_CONFIG;
-use portolan_types::envoy::config::core::v3::CidrRange;
 
 use super::ImpactSearch;
+use super::clients::{Clients, NOT_HTTP, OTHER_NAME, can_use};
 use super::edits::EditedMessage;
 use super::unmodelled::{ChainId, ReachedChain, obstacle};
-use crate::evaluate::ListenerChoice;
+use crate::budget::Budget;
+use crate::evaluate::{Arrival, ListenerChoice};
 use crate::model::chain::{ChainContent, ChainEnd};
 use crate::model::listener::ListenerModel;
 use crate::model::unmodelled::UnmodelledFields;
 use crate::model::{FieldPlace, digest};
-use crate::request::{default_port, is_host};
+use crate::request::default_port;
 use crate::{Evaluator, HttpRequest, RequestChange};
-
-/// A name that no configuration has.
-pub(super) const OTHER_NAME: &str = "other.invalid";
 
 /// A destination port that stands for those that no filter chain names.
 const OTHER_PORT: u16 = 1;
 
-/// The application protocol of a client without TLS that does not use HTTP.
-const NOT_HTTP: &str = "";
+/// The steps for the lookup of a listener and its chains on both sides.
+const STEPS_OF_A_LOOKUP: usize = 500;
 
 /// The destination of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,38 +35,98 @@ struct Destination {
 impl<'a> ImpactSearch<'a> {
     pub(super) fn compare_connections(&mut self) {
         let mut reached = [HashSet::new(), HashSet::new()];
+        // The ports that one listener's chains match share their clients.
+        let mut known_clients = HashMap::new();
         for (destination, listeners) in destinations(self.sides) {
-            let mut seen = HashSet::new();
-            let clients = clients(destination, &listeners);
-            let chains: usize = listeners.iter().map(|listener| listener.chains.len()).sum();
-            let steps = self.sides[0].listeners.len() + self.sides[1].listeners.len() + chains * 10;
+            let identities = Vec::from_iter(listeners.iter().copied().map(std::ptr::from_ref));
+            let clients = known_clients.entry(identities).or_insert_with(|| {
+                let chains: usize = listeners.iter().map(|listener| listener.chains.len()).sum();
+                let clients = Clients::new(&listeners);
+                self.budget
+                    .spend(chains * 10 + clients.hosts.len() * STEPS_OF_A_LOOKUP);
+                clients
+            });
             let addresses = self.addresses(destination.port, &listeners);
-            for client in clients {
-                for &to_address in &addresses {
-                    if !self.budget.spend(steps) {
-                        return;
-                    }
-                    let request = HttpRequest {
-                        to_address,
-                        ..client.clone()
-                    };
-                    let ids = self.sides.map(|side| chain_for(side, &request));
-                    let chains = [0, 1].map(|at| Some(ReachedChain::new(self.sides[at], ids[at]?)));
-                    if is_pointless(&request, chains) || !seen.insert((ids, request.is_tls)) {
-                        continue;
-                    }
-                    for (at, chain) in chains.iter().enumerate() {
-                        if chain.is_some_and(|chain| chain.content.takes(request.is_tls)) {
-                            reached[at].extend(ids[at]);
-                        }
-                    }
-                    self.compare_chains(&request, chains);
-                }
+            self.compare_destination(destination, clients, &addresses, &mut reached);
+            if self.budget.is_spent() {
+                return;
             }
         }
         for (side, reached) in reached.iter().enumerate() {
             self.note_unreached(side, reached);
         }
+    }
+
+    /// Compares each pair of chains with the first connection that meets it.
+    fn compare_destination(
+        &mut self,
+        destination: Destination,
+        clients: &Clients<'_>,
+        addresses: &[Option<IpAddr>],
+        reached: &mut [HashSet<ChainId>; 2],
+    ) {
+        let combinations = self.combinations(destination, clients, addresses);
+        let mut seen = HashSet::new();
+        for &protocol in &clients.protocols {
+            for &(host, address) in &combinations {
+                if !self.budget.spend(STEPS_OF_A_LOOKUP) {
+                    return;
+                }
+                let host = clients.hosts[host].as_deref();
+                if !can_use(host, protocol) {
+                    continue;
+                }
+                let request = HttpRequest {
+                    assumed_protocol: protocol.map(str::to_owned),
+                    ..connection(destination, host, addresses[address])
+                };
+                let ids = self
+                    .sides
+                    .map(|side| chain_for(side, &request, self.budget));
+                let chains = [0, 1].map(|at| Some(ReachedChain::new(self.sides[at], ids[at]?)));
+                if is_pointless(&request, chains) || !seen.insert((ids, request.is_tls)) {
+                    continue;
+                }
+                for (at, chain) in chains.iter().enumerate() {
+                    if chain.is_some_and(|chain| chain.content.takes(request.is_tls)) {
+                        reached[at].extend(ids[at]);
+                    }
+                }
+                self.compare_chains(&request, chains);
+            }
+        }
+    }
+
+    /// The positions of a host and of an address. Each combination that is left out meets the same chains as an earlier one.
+    fn combinations(
+        &self,
+        destination: Destination,
+        clients: &Clients<'_>,
+        addresses: &[Option<IpAddr>],
+    ) -> BTreeSet<(usize, usize)> {
+        let mut combinations = BTreeSet::new();
+        let mut seen = HashSet::new();
+        for (at, &address) in addresses.iter().enumerate() {
+            let request = connection(destination, None, address);
+            let arrivals = self.sides.map(|side| searched_arrival(side, &request));
+            let chains = [0, 1].map(|side| {
+                let arrival = arrivals[side]?;
+                self.sides[side].listeners[arrival.listener]
+                    .chains_at(arrival.address, arrival.port)
+            });
+            let sockets = arrivals.map(|side| side.map(|arrival| (arrival.listener, arrival.port)));
+            let identities = chains.map(|side| side.map(std::ptr::from_ref));
+            let hosts = if seen.insert((sockets, identities)) {
+                clients.hosts_for(chains)
+            } else {
+                clients.without_server_name.clone()
+            };
+            if !self.budget.spend((1 + hosts.len()) * STEPS_OF_A_LOOKUP) {
+                break;
+            }
+            combinations.extend(hosts.into_iter().map(|host| (host, at)));
+        }
+        combinations
     }
 
     fn compare_chains(&mut self, request: &HttpRequest, chains: [Option<ReachedChain<'a>>; 2]) {
@@ -187,13 +245,11 @@ impl<'a> ImpactSearch<'a> {
             if listener.restores_destination {
                 all.insert(Ipv4Addr::UNSPECIFIED.into());
             }
-            let ranges = listener
-                .chains
-                .iter()
-                .flat_map(|chain| &chain.matcher.prefix_ranges);
-            for range in ranges {
-                all.extend(range.address_prefix.parse::<IpAddr>().ok());
-                edges.extend(edges_of(range).into_iter().flatten());
+            for (start, len) in &listener.index().ranges {
+                if let Ok(start) = start.parse::<IpAddr>() {
+                    all.insert(start);
+                    edges.extend(edges_of(start, *len).into_iter().flatten());
+                }
             }
         }
         self.budget.spend(all.len());
@@ -263,9 +319,11 @@ fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerMo
 }
 
 /// The first address of a range, and the first one behind it. The choice of a chain can change only at these.
-fn edges_of(range: &CidrRange) -> Option<[IpAddr; 2]> {
-    let len = range.prefix_len.filter(|len| *len > 0)?;
-    match range.address_prefix.parse().ok()? {
+fn edges_of(start: IpAddr, len: u32) -> Option<[IpAddr; 2]> {
+    if len == 0 {
+        return None;
+    }
+    match start {
         IpAddr::V4(address) => {
             let rest = u32::MAX.checked_shr(len).unwrap_or_default();
             let bits = address.to_bits();
@@ -281,38 +339,6 @@ fn edges_of(range: &CidrRange) -> Option<[IpAddr; 2]> {
     }
 }
 
-/// A request for each server name and application protocol. Those that curl can send are first.
-fn clients(destination: Destination, listeners: &[&ListenerModel]) -> Vec<HttpRequest> {
-    let mut ordinary = Vec::new();
-    for name in server_names(listeners) {
-        ordinary.push(connection(destination, name.as_deref()));
-    }
-    let chains = listeners.iter().flat_map(|listener| &listener.chains);
-    let named = chains.flat_map(|chain| &chain.matcher.application_protocols);
-    let mut protocols: BTreeSet<_> = named.map(String::as_str).collect();
-    if !protocols.is_empty() {
-        protocols.insert(NOT_HTTP);
-    }
-    let mut all = ordinary.clone();
-    for protocol in protocols {
-        for request in &ordinary {
-            // An ordinary request with TLS already stands for a client without a known protocol.
-            let is_possible = if request.is_tls {
-                protocol != NOT_HTTP
-            } else {
-                [NOT_HTTP, "http/1.0", "h2c"].contains(&protocol)
-            };
-            if is_possible {
-                all.push(HttpRequest {
-                    assumed_protocol: Some(protocol.to_owned()),
-                    ..request.clone()
-                });
-            }
-        }
-    }
-    all
-}
-
 /// A connection manager serves no client that does not use HTTP, so its routes say nothing about one.
 fn is_pointless(request: &HttpRequest, chains: [Option<ReachedChain<'_>>; 2]) -> bool {
     let mut ends = chains.iter().flatten().map(|chain| &chain.content.end);
@@ -320,21 +346,11 @@ fn is_pointless(request: &HttpRequest, chains: [Option<ReachedChain<'_>>; 2]) ->
         && ends.any(|end| matches!(end, ChainEnd::Http(_)))
 }
 
-/// `None` is a connection without TLS.
-fn server_names(listeners: &[&ListenerModel]) -> Vec<Option<String>> {
-    let names = listeners
-        .iter()
-        .flat_map(|listener| &listener.chains)
-        .flat_map(|chain| &chain.matcher.server_names);
-    let names: BTreeSet<_> = names
-        .map(|name| name.replace('*', "other"))
-        .filter(|name| is_host(name))
-        .collect();
-    let names = names.into_iter().chain([OTHER_NAME.to_owned()]);
-    [None].into_iter().chain(names.map(Some)).collect()
-}
-
-fn connection(destination: Destination, server_name: Option<&str>) -> HttpRequest {
+fn connection(
+    destination: Destination,
+    server_name: Option<&str>,
+    to_address: Option<IpAddr>,
+) -> HttpRequest {
     let is_tls = server_name.is_some();
     HttpRequest {
         method: "GET".to_owned(),
@@ -343,20 +359,26 @@ fn connection(destination: Destination, server_name: Option<&str>) -> HttpReques
         url_port: Some(destination.port).filter(|port| *port != default_port(is_tls)),
         target: "/".to_owned(),
         headers: Vec::new(),
-        to_address: None,
+        to_address,
         to_port: destination.redirected_to,
         assumed_protocol: None,
     }
 }
 
-fn chain_for(side: &Evaluator, request: &HttpRequest) -> Option<ChainId> {
+/// `None` unless the connection meets one listener, and the search can choose among that listener's chains.
+fn searched_arrival(side: &Evaluator, request: &HttpRequest) -> Option<Arrival> {
     let ListenerChoice::One(arrival) = side.listener_for(request) else {
         return None;
     };
-    let listener = &side.listeners[arrival.listener];
-    if obstacle(side, listener).is_some() {
+    if obstacle(side, &side.listeners[arrival.listener]).is_some() {
         return None;
     }
-    let choice = listener.choose(request, arrival.address, arrival.port);
+    Some(arrival)
+}
+
+fn chain_for(side: &Evaluator, request: &HttpRequest, budget: &Budget) -> Option<ChainId> {
+    let arrival = searched_arrival(side, request)?;
+    let listener = &side.listeners[arrival.listener];
+    let choice = listener.choose(request, arrival.address, arrival.port, budget);
     Some((arrival.listener, choice.chain?))
 }

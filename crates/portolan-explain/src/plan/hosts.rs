@@ -1,11 +1,11 @@
 //! The scopes and authorities that can meet different virtual hosts.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use portolan_core::TypeUrl;
 
 use super::ImpactSearch;
-use super::connections::OTHER_NAME;
+use super::clients::OTHER_NAME;
 use super::routes::HostPair;
 use crate::model::filters::ChainedFilter;
 use crate::model::manager::{ManagerModel, RouteSource};
@@ -16,6 +16,15 @@ use crate::{Evaluator, HttpRequest};
 
 /// The number of wildcards of each kind that are combined: `api.*` and `*.example` share `api.other.example`.
 const MAX_CROSSED: usize = 32;
+
+/// Authorities that stand for the domains of two route configurations.
+#[derive(Clone)]
+pub(super) struct DomainExamples {
+    /// One for each domain. Exact names are first, because they make the best witnesses.
+    single: Vec<String>,
+    /// Those that match two wildcards.
+    crossed: Vec<String>,
+}
 
 impl<'a> ImpactSearch<'a> {
     /// `surroundings` are the digests of all that precedes the routes.
@@ -66,6 +75,9 @@ impl<'a> ImpactSearch<'a> {
     }
 
     fn note_use_of_table(&mut self, table: &RouteTable) {
+        if !self.used_tables.insert(digest(&std::ptr::from_ref(table))) {
+            return;
+        }
         self.note_use_of(&table.place);
         if table.config.vhds.is_some() {
             for host in &table.hosts {
@@ -103,17 +115,16 @@ impl<'a> ImpactSearch<'a> {
         let filter_paths: Vec<_> = filters.flat_map(ChainedFilter::paths).collect();
         let differing_before = self.differing_probes;
         let mut seen = HashSet::new();
-        for authority in authorities(base, tables, reads_differently) {
+        let examples = if is_same_above {
+            self.examples_of_changed_hosts(base.port(), managers, tables)
+        } else {
+            domain_examples(base.port(), tables)
+        };
+        for authority in authorities(base, examples, reads_differently) {
             if !self.budget.spend(500) {
                 return;
             }
-            let positions = [0, 1].map(|at| {
-                Some(
-                    tables[at]?
-                        .find(&managers[at]?.intake.authority(&authority, base.port()))?
-                        .0,
-                )
-            });
+            let positions = host_positions(&authority, base.port(), managers, tables);
             let Ok(request) = base.clone().with_header("host", &authority) else {
                 continue;
             };
@@ -135,6 +146,52 @@ impl<'a> ImpactSearch<'a> {
             ));
         }
     }
+
+    /// Chains with filters of their own can share a large route configuration. Only the first one reads its unchanged virtual hosts.
+    fn examples_of_changed_hosts(
+        &mut self,
+        port: u16,
+        managers: [Option<&ManagerModel>; 2],
+        tables: [Option<&RouteTable>; 2],
+    ) -> DomainExamples {
+        let identities = tables.map(|table| table.map(std::ptr::from_ref));
+        let intakes = managers.map(|side| side.map(|manager| &manager.intake));
+        let key = digest(&(identities, intakes, port));
+        if let Some(known) = self.changed_domains.get(&key) {
+            return known.clone();
+        }
+        let mut verdicts = HashMap::new();
+        let mut is_changed = |authority: &String| {
+            if !self.budget.spend(500) {
+                return false;
+            }
+            let positions = host_positions(authority, port, managers, tables);
+            *verdicts.entry(positions).or_insert_with(|| {
+                let hosts = [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?]));
+                let routes: usize = hosts.iter().flatten().map(|host| host.routes.len()).sum();
+                self.budget.spend(routes * 100);
+                !self.is_unchanged_host(hosts)
+            })
+        };
+        let mut examples = domain_examples(port, tables);
+        examples.single.retain(&mut is_changed);
+        examples.crossed.retain(is_changed);
+        self.changed_domains.insert(key, examples.clone());
+        examples
+    }
+}
+
+/// The virtual host that an authority meets on each side.
+fn host_positions(
+    authority: &str,
+    port: u16,
+    managers: [Option<&ManagerModel>; 2],
+    tables: [Option<&RouteTable>; 2],
+) -> [Option<usize>; 2] {
+    [0, 1].map(|at| {
+        let normalized = managers[at]?.intake.authority(authority, port);
+        Some(tables[at]?.find(&normalized)?.0)
+    })
 }
 
 fn table_for<'a>(
@@ -155,12 +212,7 @@ fn scope_for<'a>(manager: &'a ManagerModel, request: &HttpRequest) -> Option<&'a
     scopes.find(&manager.intake.prepare(request).ok()?).ok()?
 }
 
-/// An example for each domain. Exact names are first, because they make the best witnesses.
-fn authorities(
-    base: &HttpRequest,
-    tables: [Option<&RouteTable>; 2],
-    with_spellings: bool,
-) -> Vec<String> {
+fn domain_examples(port: u16, tables: [Option<&RouteTable>; 2]) -> DomainExamples {
     let domains = tables
         .iter()
         .flatten()
@@ -169,13 +221,12 @@ fn authorities(
     let (wildcards, exact): (BTreeSet<_>, BTreeSet<_>) = domains
         .filter(|domain| *domain != "*")
         .partition(|domain| domain.contains('*'));
-    let port = base.port();
     let example = |domain: &&String| match domain.strip_suffix(":*") {
         Some(name) => format!("{name}:{port}"),
         None => domain.replace('*', "other"),
     };
-    let mut all: Vec<_> = exact.iter().chain(&wildcards).map(example).collect();
-    all.extend([base.host.clone(), OTHER_NAME.to_owned()]);
+    let single = exact.iter().chain(&wildcards).map(example).collect();
+    let mut crossed = Vec::new();
     let suffixes = || {
         wildcards
             .iter()
@@ -187,9 +238,18 @@ fn authorities(
         .filter_map(|wildcard| wildcard.strip_suffix('*'))
         .take(MAX_CROSSED)
     {
-        all.extend(suffixes().map(|suffix| format!("{prefix}other{suffix}")));
+        crossed.extend(suffixes().map(|suffix| format!("{prefix}other{suffix}")));
     }
+    DomainExamples { single, crossed }
+}
+
+/// The examples, and the authorities that no domain names.
+fn authorities(base: &HttpRequest, examples: DomainExamples, with_spellings: bool) -> Vec<String> {
+    let mut all = examples.single;
+    all.extend([base.host.clone(), OTHER_NAME.to_owned()]);
+    all.extend(examples.crossed);
     if with_spellings {
+        let port = base.port();
         let other = port.wrapping_add(1).max(1);
         let spellings = all.iter().flat_map(|domain| {
             [

@@ -13,6 +13,7 @@
 mod aspects;
 mod causes;
 mod change;
+mod clients;
 mod clusters;
 mod connections;
 mod edits;
@@ -27,12 +28,12 @@ mod unmodelled;
 mod unread;
 
 use std::cell::{OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_types::Any;
 use serde::Serialize;
 
@@ -40,6 +41,7 @@ use self::aspects::aspects;
 use self::causes::Causes;
 pub use self::change::{RequestChange, RequestChangeKind};
 use self::edits::{Edit, Edits};
+use self::hosts::DomainExamples;
 use self::reach::{ChangedNames, changed_names};
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
@@ -75,6 +77,8 @@ pub struct Impact {
     other_resources: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     harmless_filters: Vec<String>,
+    #[serde(skip)]
+    steps: u64,
 }
 
 impl Impact {
@@ -109,6 +113,13 @@ impl Impact {
         &self.harmless_filters
     }
 
+    /// The steps that the search has taken. Unlike its time, they are equal on all machines.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn steps(&self) -> u64 {
+        self.steps
+    }
+
     /// The old and the new messages behind an entry of `edits` in the JSON, with their secrets. The text is the name of a
     /// filter, or empty for a setting.
     #[doc(hidden)]
@@ -138,7 +149,10 @@ impl Evaluator {
             other_metadata,
             metadata_readers: RefCell::default(),
             changed_names: OnceCell::new(),
+            unchanged_listeners: OnceCell::new(),
             compared: HashSet::new(),
+            changed_domains: HashMap::new(),
+            used_tables: HashSet::new(),
             reported: HashSet::new(),
             found: BTreeMap::new(),
             causes: Causes::default(),
@@ -195,8 +209,14 @@ struct ImpactSearch<'a> {
     metadata_readers: RefCell<BTreeMap<String, String>>,
     /// Computed for the first listener that the search leaves out.
     changed_names: OnceCell<ChangedNames>,
+    /// Computed once, because each chain that the search leaves out needs the comparison of its whole listener.
+    unchanged_listeners: OnceCell<HashMap<String, Resource>>,
     /// The digests of the pairs of route configurations with their surroundings. Many chains can share one.
     compared: HashSet<u64>,
+    /// The domains of the changed virtual hosts, by the digest of a pair of route configurations, the port and the normalization.
+    changed_domains: HashMap<u64, DomainExamples>,
+    /// The digests of the route configurations whose resources are in `used`.
+    used_tables: HashSet<u64>,
     reported: HashSet<u64>,
     found: BTreeMap<RequestChangeKind, Vec<RequestChange>>,
     causes: Causes,
@@ -378,6 +398,7 @@ impl ImpactSearch<'_> {
             changed_clusters: clusters::describe(old, new),
             other_resources: other_resources::describe(old, new),
             harmless_filters: Vec::from_iter(self.harmless_filters.into_inner()),
+            steps: STEPS - self.budget.left(),
         }
     }
 }

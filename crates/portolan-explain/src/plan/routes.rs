@@ -49,17 +49,11 @@ impl ImpactSearch<'_> {
         let routes = pair
             .hosts
             .map(|side| side.map_or(&[][..], |host| &host.routes));
-        self.budget.spend((routes[0].len() + routes[1].len()) * 100);
         let is_unchanged = |old: &Route, new: &Route| {
             is_same_host && old == new && !self.uses_changed_cluster(new)
         };
-        if is_same_host
-            && routes[0].len() == routes[1].len()
-            && routes[0]
-                .iter()
-                .zip(routes[1])
-                .all(|(old, new)| is_unchanged(old, new))
-        {
+        self.budget.spend((routes[0].len() + routes[1].len()) * 100);
+        if pair.is_same_above && self.is_unchanged_host(pair.hosts) {
             return;
         }
         let aligned = align(routes);
@@ -101,6 +95,14 @@ impl ImpactSearch<'_> {
             }
         }
         self.compare_pairs(pair, indexes, routes, pairs);
+    }
+
+    /// Whether these virtual hosts treat all requests alike, if all that precedes them is equal.
+    pub(super) fn is_unchanged_host(&self, hosts: [Option<&HostRoutes>; 2]) -> bool {
+        let [old, new] =
+            hosts.map(|side| side.map(|host| (&host.name, &host.config, &host.routes)));
+        let mut routes = hosts[1].into_iter().flat_map(|host| &host.routes);
+        old == new && !routes.any(|route| self.uses_changed_cluster(route))
     }
 
     fn compare_pairs(

@@ -1,7 +1,8 @@
 //! The changed listeners and filter chains whose effect the search cannot compute. Each is a gap.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
+use portolan_core::Resource;
 use portolan_core::well_known::LISTENER;
 use prost::Message as _;
 
@@ -149,11 +150,11 @@ impl ImpactSearch<'_> {
         listener: &ListenerModel,
         chain: &ListenerChain,
     ) -> bool {
-        let mut others = self.sides[other_side].listeners.iter();
-        let Some(twin) = others.find(|other| other.place.name == listener.place.name) else {
+        let other = self.sides[other_side];
+        let Some(twin) = other.listener_index.named(&listener.place.name) else {
             return false;
         };
-        let default = twin.chains.last();
+        let default = other.listeners[twin].chains.last();
         let default = default.filter(|last| last.place.path == DEFAULT_CHAIN);
         default.is_none_or(|other| other.config != chain.config)
             || self.names_changed_resource(&chain.config.encode_to_vec())
@@ -162,18 +163,15 @@ impl ImpactSearch<'_> {
     /// Whether the listener has changed, or a resource that it can use. With a chain, only the references of that chain count.
     fn is_affected(&self, listener: &ListenerModel, chain: Option<&ListenerChain>) -> bool {
         let name = &listener.place.name;
-        let versions = self
-            .sides
-            .map(|side| side.snapshot.lookup(&LISTENER, name).present());
-        let [Some(before), Some(after)] = versions else {
+        let unchanged = self
+            .unchanged_listeners
+            .get_or_init(|| unchanged_listeners(self.sides));
+        let Some(resource) = unchanged.get(name) else {
             return true;
         };
-        if before.body() != after.body() {
-            return true;
-        }
         match chain {
             Some(chain) => self.names_changed_resource(&chain.config.encode_to_vec()),
-            None => self.names_changed_resource(&after.body()),
+            None => self.names_changed_resource(&resource.body()),
         }
     }
 
@@ -184,6 +182,22 @@ impl ImpactSearch<'_> {
             .get_or_init(|| ChangedNames::new(old, new, &self.changed_clusters));
         changed.occur_in(message)
     }
+}
+
+fn unchanged_listeners([old, new]: [&Evaluator; 2]) -> HashMap<String, Resource> {
+    let mut unchanged = HashMap::new();
+    for before in old
+        .snapshot
+        .set(&LISTENER)
+        .into_iter()
+        .flat_map(|set| set.iter())
+    {
+        let after = new.snapshot.lookup(&LISTENER, before.name()).present();
+        if after.is_some_and(|after| after.body() == before.body()) {
+            unchanged.insert(before.name().to_string(), before.clone());
+        }
+    }
+    unchanged
 }
 
 /// The reason why the search cannot choose among the chains of a listener.

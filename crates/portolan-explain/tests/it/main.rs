@@ -12,6 +12,7 @@ mod evaluate;
 mod every_field;
 mod expectations;
 mod fixtures;
+mod growth;
 mod guards;
 mod harmless;
 mod inputs;
