@@ -34,7 +34,7 @@ pub(crate) struct Clause {
 }
 
 /// The part of a request that a clause tests.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Subject {
     /// Without the query, and without `;` parameters if the route configuration ignores them.
     Path,

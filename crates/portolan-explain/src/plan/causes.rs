@@ -3,26 +3,54 @@
 //! A filter that is removed from a listener changes 40 routes, and is one edit. Two routes that each turn the filter off have
 //! the same effect, but are two edits, and a reviewer must see both paths.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap};
 
 use super::edits::EditedMessage;
 use super::filters::FilterLists;
 use super::inputs::change_of_inputs;
 use super::{RequestChange, RequestChangeKind};
 use crate::model::digest;
+use crate::model::rule::RouteRule;
 use crate::request::split_port;
 use crate::{Explanation, RequestOutcome};
+
+/// The number of old routes up to which a new route has an entry of its own with each.
+const MAX_PARTNERS: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Causes {
     /// The routes that were added, removed or moved, or that have another `match`.
-    lone_routes: HashSet<u64>,
+    lone_routes: HashMap<u64, LoneRoute>,
+}
+
+pub(super) struct LoneRoute {
+    /// The digest of the parts of a request that its `match` reads, such as the names of headers.
+    subjects: u64,
+    /// The number of lone routes on the other side whose paths overlap with its own.
+    partners: usize,
+}
+
+impl LoneRoute {
+    pub(super) fn new(rule: &RouteRule, partners: usize) -> Self {
+        let subjects: BTreeSet<_> = rule.clauses.iter().map(|clause| &clause.subject).collect();
+        Self {
+            subjects: digest(&subjects),
+            partners,
+        }
+    }
 }
 
 impl Causes {
     /// `side` is 0 for the old configuration. `matcher` is the digest of the route's `match`.
-    pub(super) fn add_lone_route(&mut self, side: usize, host: &str, matcher: u64) {
-        self.lone_routes.insert(route_id(side, host, matcher));
+    pub(super) fn add_lone_route(
+        &mut self,
+        side: usize,
+        host: &str,
+        matcher: u64,
+        route: LoneRoute,
+    ) {
+        self.lone_routes
+            .insert(route_id(side, host, matcher), route);
     }
 
     /// A digest that is equal for the changes of one edit.
@@ -66,7 +94,15 @@ impl Causes {
             let host = ways[side].virtual_host().unwrap_or_default();
             Some(route_id(side, host, ways[side].inputs.route_match?))
         });
-        let lone = ids.map(|id| id.filter(|id| self.lone_routes.contains(id)));
+        let lone = ids.map(|id| id.filter(|id| self.lone_routes.contains_key(id)));
+        // After a routing header is renamed, a request with both headers can move from each old route to each new one. These
+        // combinations share the entry of their old route.
+        if let [Some(old), Some(new)] = lone.map(|id| self.lone_routes.get(&id?))
+            && old.subjects != new.subjects
+            && new.partners > MAX_PARTNERS
+        {
+            return digest(&lone[0]);
+        }
         if lone != [None, None] {
             return digest(&lone);
         }

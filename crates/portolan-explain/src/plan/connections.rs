@@ -200,7 +200,8 @@ impl<'a> ImpactSearch<'a> {
         let managers = usable.map(|chain| manager(chain?.content));
         if managers.iter().all(Option::is_none) {
             let [old, new] = chains.map(|found| found.map(|own| &own.chain.config));
-            return self.probe([request.clone()], old != new);
+            self.probe([request.clone()], old != new);
+            return;
         }
         // Filters can read these names. Only their difference counts, so that chains with the same routes share one comparison.
         let names =

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use portolan_types::Any;
 use serde::Serialize;
 
+use super::exposed::{ExposedPaths, path_id};
 use super::{MAX_CHANGES, RequestChange, RequestChangeKind};
 use crate::evaluate::{harmless_flag, remedy};
 use crate::model::unmodelled::{EncodedMessage, UnmodelledFields};
@@ -24,6 +25,13 @@ pub(super) struct Edit {
     after: EditPlace,
     further_routes: usize,
     further_listeners: usize,
+    /// For the kinds `filter_lost` and `opened`, a request for each further path.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    further_requests: Vec<HttpRequest>,
+    /// The number of such paths past the limit.
+    omitted_requests: usize,
+    #[serde(skip)]
+    path_id: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     doubt: Option<String>,
     /// Flags of the command.
@@ -62,14 +70,23 @@ struct Tally {
     /// The digests of the places, each with the number of routes that it stands for.
     routes: HashMap<u64, usize>,
     listeners: HashSet<u64>,
+    exposed: ExposedPaths,
     filter_edits: Vec<u64>,
     /// Whether the entry is needless if other entries show its edits of filters.
     is_side_effect: bool,
 }
 
 impl Edits {
+    /// Whether the entry of this cause would show the request of this change.
+    pub(super) fn would_show(&self, cause: u64, change: &RequestChange) -> bool {
+        let position = self.positions.get(&cause).copied().flatten();
+        let tally = position.and_then(|at| self.found.get(&change.kind)?.get(at));
+        self.needs_example(cause, change)
+            || tally.is_some_and(|tally| tally.exposed.would_name(change))
+    }
+
     /// Whether this change would become the example of its cause. A forwarded request is the best one.
-    pub(super) fn needs_example(&self, cause: u64, change: &RequestChange) -> bool {
+    fn needs_example(&self, cause: u64, change: &RequestChange) -> bool {
         let same_kind = self.found.get(&change.kind).map_or(&[][..], Vec::as_slice);
         match self.positions.get(&cause) {
             None => same_kind.len() < MAX_CHANGES,
@@ -87,6 +104,7 @@ impl Edits {
         let Some(tally) = self.tally(cause, change, || Edit::new(change)) else {
             return;
         };
+        tally.exposed.add(change);
         let [old, new] = change.sides().map(Explanation::assumed);
         // The search lists one route of a virtual host that only one side has.
         let is_whole_host = old.virtual_host.is_some() != new.virtual_host.is_some()
@@ -150,6 +168,7 @@ impl Edits {
                 edit: example(),
                 routes: HashMap::new(),
                 listeners: HashSet::new(),
+                exposed: ExposedPaths::default(),
                 filter_edits: change.filter_edits.clone(),
                 is_side_effect: change.has_same_error && !change.filter_edits.is_empty(),
             });
@@ -170,7 +189,10 @@ impl Edits {
                 continue;
             }
             shown.extend(tally.filter_edits);
+            let (further_requests, omitted_requests) = tally.exposed.besides(tally.edit.path_id);
             edits.push(Edit {
+                further_requests,
+                omitted_requests,
                 further_routes: tally.routes.values().sum::<usize>().saturating_sub(1),
                 further_listeners: tally.listeners.len() - 1,
                 ..tally.edit
@@ -188,6 +210,7 @@ impl Edits {
 
 impl Edit {
     fn new(change: &RequestChange) -> Self {
+        let path_id = path_id(change);
         let mut change = change.clone();
         change.redact();
         let [before, after] = change.sides().map(|side| EditPlace {
@@ -200,6 +223,9 @@ impl Edit {
             after,
             further_routes: 0,
             further_listeners: 0,
+            further_requests: Vec::new(),
+            omitted_requests: 0,
+            path_id,
             doubt: change.doubt().map(|doubt| without_remedies(doubt, &change)),
             remedies: BTreeSet::new(),
             is_forwarded: is_forwarded(&change),

@@ -17,6 +17,7 @@ mod clients;
 mod clusters;
 mod connections;
 mod edits;
+mod exposed;
 mod filters;
 mod hosts;
 mod inputs;
@@ -260,8 +261,12 @@ impl ImpactSearch<'_> {
         RequestChange::between(request, before, after, is_suspect)
     }
 
-    /// Reports the request with the worst change, and among equals the first.
-    fn probe(&mut self, requests: impl IntoIterator<Item = HttpRequest>, is_suspect: bool) {
+    /// Reports the request with the worst change, and among equals the first. Returns its kind.
+    fn probe(
+        &mut self,
+        requests: impl IntoIterator<Item = HttpRequest>,
+        is_suspect: bool,
+    ) -> Option<RequestChangeKind> {
         let mut changes = Vec::new();
         for request in requests {
             match self.judge(request, is_suspect) {
@@ -272,10 +277,11 @@ impl ImpactSearch<'_> {
         }
         // A request without any outcome is the least useful example.
         changes.sort_by_key(|change| (change.lacks_outcome(), change.kind));
-        if let Some(change) = changes.into_iter().next() {
-            self.differing_probes += 1;
-            self.report(change);
-        }
+        let change = changes.into_iter().next()?;
+        let kind = change.kind;
+        self.differing_probes += 1;
+        self.report(change);
+        Some(kind)
     }
 
     fn postpone(&mut self, change: RequestChange) {
@@ -308,7 +314,7 @@ impl ImpactSearch<'_> {
     fn add_to_edits(&mut self, change: &RequestChange) {
         for (at, mut aspect) in aspects(change).into_iter().enumerate() {
             let cause = self.causes.of(&aspect);
-            if self.edits.needs_example(cause, &aspect) {
+            if self.edits.would_show(cause, &aspect) {
                 let simpler = self.simplify(change.clone());
                 let simpler = self.without_host_header(&simpler).unwrap_or(simpler);
                 if let Some(twin) = aspects(&simpler).into_iter().nth(at)

@@ -1,7 +1,7 @@
 //! The requests that can meet different routes in two virtual hosts.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
 use portolan_core::well_known::CLUSTER;
 use portolan_types::envoy::config::route::v3::redirect_action::PathRewriteSpecifier;
@@ -14,6 +14,8 @@ use portolan_types::envoy::config::route::v3::{Route, RouteMatch};
 use prost::Message as _;
 
 use super::ImpactSearch;
+use super::causes::LoneRoute;
+use super::exposed::exposes;
 use super::requests::{defaults_of, request_of, spellings, variants, with_path};
 use crate::evaluate::rewrites_of;
 use crate::model::digest;
@@ -68,17 +70,29 @@ impl ImpactSearch<'_> {
         let indexes = pair
             .hosts
             .map(|side| side.map_or(&nothing, HostRoutes::index));
+        let is_lone = |side: usize, at: usize| {
+            aligned
+                .binary_search_by_key(&at, |pair| pair[side])
+                .is_err()
+        };
         // Two aligned routes never meet the same request unless they are a pair: one would be earlier on both sides.
         for (side, other) in [(0, 1), (1, 0)] {
-            let is_aligned: BTreeSet<_> = aligned.iter().map(|pair| pair[side]).collect();
-            for at in (0..routes[side].len()).filter(|at| !is_aligned.contains(at)) {
-                if let Some(host) = pair.hosts[side] {
-                    self.causes
-                        .add_lone_route(side, &host.name, match_digest(&routes[side][at]));
-                }
+            for at in (0..routes[side].len()).filter(|at| is_lone(side, *at)) {
                 let overlapping = indexes[other].overlapping(&indexes[side].rules[at]);
                 if !self.budget.spend(overlapping.len() * 1_000) {
                     return;
+                }
+                if let Some(host) = pair.hosts[side] {
+                    let partners = overlapping
+                        .iter()
+                        .filter(|partner| is_lone(other, **partner));
+                    let route = LoneRoute::new(&indexes[side].rules[at], partners.count());
+                    self.causes.add_lone_route(
+                        side,
+                        &host.name,
+                        match_digest(&routes[side][at]),
+                        route,
+                    );
                 }
                 // An aligned route that is earlier on this side has already taken its requests.
                 let earlier = aligned.partition_point(|pair| pair[side] < at);
@@ -236,12 +250,10 @@ impl ImpactSearch<'_> {
         if self.misses_routes(&first, pair, routes) {
             self.leave_out(pair, "for which it has no request");
         }
+        let mut of_filter_rules = Vec::new();
         if !pair.filter_paths.is_empty() {
-            // The shortest path of a JWT rule can be exempted by an earlier rule.
-            let below = requests
-                .iter()
-                .map(|request| with_path(request, |path| format!("{path}/x")));
-            requests.extend(below.skip(1).collect::<Vec<_>>());
+            of_filter_rules.extend_from_slice(&requests[1..]);
+            requests.extend(of_filter_rules.iter().map(below));
         }
         requests.extend(self.with_cluster_headers(&first, routes));
         // Variants can meet other routes. They are tried only if the plain requests show no effect.
@@ -261,8 +273,24 @@ impl ImpactSearch<'_> {
         if !requests.iter().any(shows_effect) {
             requests.extend(variants(&first, routes));
         }
-        self.probe(requests, true);
+        let worst = self.probe(requests, true);
+        if worst.is_some_and(|kind| kind <= RequestChangeKind::Opened) {
+            self.report_exposed_paths(&of_filter_rules);
+        }
         self.probe(other_spellings, false);
+    }
+
+    /// A probe reports one request, but the rules of a filter can exempt several paths of one route.
+    fn report_exposed_paths(&mut self, requests: &[HttpRequest]) {
+        let mut seen = HashSet::new();
+        for request in requests.iter().filter(|request| seen.insert(*request)) {
+            let mut candidates = [request.clone(), below(request)].into_iter();
+            if let Some(change) =
+                candidates.find_map(|candidate| self.judge(candidate, true).filter(exposes))
+            {
+                self.report(change);
+            }
+        }
     }
 
     /// Whether a request certainly meets another route on one side.
@@ -350,6 +378,11 @@ impl ImpactSearch<'_> {
             None => false,
         }
     }
+}
+
+/// The shortest path of a JWT rule can be exempted by an earlier rule.
+fn below(request: &HttpRequest) -> HttpRequest {
+    with_path(request, |path| format!("{path}/x"))
 }
 
 fn match_digest(route: &Route) -> u64 {

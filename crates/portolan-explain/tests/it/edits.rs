@@ -126,3 +126,87 @@ fn a_credential_in_a_rewrite_is_hidden() {
         "{json}"
     );
 }
+
+/// The URLs that the worst edit names, and the number of its further paths.
+fn named_paths(old: &Snapshot, new: &Snapshot) -> (Vec<String>, u64) {
+    let impact = json!(Evaluator::new(old).compare(&Evaluator::new(new)));
+    let edit = &impact["edits"][0];
+    let further = edit["further_requests"].as_array().into_iter().flatten();
+    let requests = [&edit["request"]].into_iter().chain(further);
+    let urls = requests.map(|request| request["url"].as_str().unwrap().to_owned());
+    (
+        urls.collect(),
+        edit["omitted_requests"].as_u64().unwrap_or_default(),
+    )
+}
+
+#[test]
+fn each_exempted_path_is_named_also_within_one_route() {
+    let jwt = |public: &[&str]| {
+        let mut rules =
+            Vec::from_iter(public.iter().map(|path| json!({"match": {"prefix": path}})));
+        rules.push(json!({"match": {"prefix": "/"}, "requires": {"provider_name": "login"}}));
+        filter(
+            "jwt",
+            "jwt_authn.v3.JwtAuthentication",
+            json!({"rules": rules}),
+        )
+    };
+    for routes in [
+        vec![to("a", "/")],
+        vec![to("a", "/docs"), to("a", "/admin"), to("a", "/")],
+    ] {
+        let old = shop(&[jwt(&["/health"])], &routes);
+        let new = shop(&[jwt(&["/health", "/docs", "/admin"])], &routes);
+        assert_eq!(
+            named_paths(&old, &new).0,
+            ["http://shop/docs", "http://shop/admin"]
+        );
+    }
+}
+
+#[test]
+fn a_removed_denial_names_up_to_ten_opened_paths() {
+    let denial = json!({"match": {"prefix": "/"}, "direct_response": {"status": 403}});
+    for (count, expected) in [(1, (1, 0)), (10, (10, 0)), (11, (10, 1))] {
+        let old = shop(&[], &[vec![denial.clone()], routes(count)].concat());
+        let (urls, omitted) = named_paths(&old, &shop(&[], &routes(count)));
+        assert_eq!((urls.len(), omitted), expected);
+    }
+}
+
+#[test]
+fn a_credential_in_a_further_path_is_hidden() {
+    let mut routes = routes(2);
+    routes[1]["match"]["query_parameters"] =
+        json!([{"name": "api_key", "string_match": {"exact": "madeUp"}}]);
+    let (urls, _) = named_paths(&shop(&[rbac("f")], &routes), &shop(&[], &routes));
+    assert_eq!(
+        urls,
+        ["http://shop/0/", "http://shop/1/?api_key=[redacted]"]
+    );
+}
+
+#[test]
+fn a_renamed_routing_header_gives_three_entries_for_each_route() {
+    let [old, new] = ["x-team", "x-owner"].map(|header| {
+        let mut routes = routes(10);
+        for (team, route) in routes.iter_mut().enumerate() {
+            let matcher = json!({"name": header, "string_match": {"exact": team.to_string()}});
+            route["match"] = json!({"prefix": "/", "headers": [matcher]});
+        }
+        shop(&[], &routes)
+    });
+    assert_eq!(
+        edits(&old, &new),
+        [["lost +0"; 10], ["backend +4"; 10], ["gained +0"; 10]].concat()
+    );
+}
+
+#[test]
+fn a_route_that_is_split_or_merged_has_an_entry_for_each_part() {
+    let whole = shop(&[], &[to("c", "/")]);
+    let parts = shop(&[], &routes(4));
+    assert_eq!(edits(&whole, &parts)[1..], ["backend +0"; 4]);
+    assert_eq!(edits(&parts, &whole)[..4], ["backend +0"; 4]);
+}
