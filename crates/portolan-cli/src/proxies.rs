@@ -81,6 +81,16 @@ impl Proxies {
         &self.external
     }
 
+    /// Whether `--bootstrap` names their bootstrap.
+    pub(crate) fn have_bootstrap(&self) -> bool {
+        self.bootstrap.is_some()
+    }
+
+    /// Whether `--skip-check` turns off all checks of this kind.
+    pub(crate) fn skips(&self, kind: FindingKind) -> bool {
+        self.skipped_checks.contains(&(kind, None))
+    }
+
     /// Whether the proxies get this resource from elsewhere. Without a name: all resources of the type.
     pub(crate) fn have(&self, url: &TypeUrl, name: Option<&str>) -> bool {
         let mut external = self.external.iter();

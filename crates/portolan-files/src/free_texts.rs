@@ -9,6 +9,8 @@ use crate::schema::Schema;
 const FREE_MESSAGES: [&str; 5] = ["BytesValue", "ListValue", "StringValue", "Struct", "Value"];
 
 /// Calls `visit` with the name of the field and the value, for each text, bytes and `Struct` in an output of the `Printer`.
+///
+/// The key of a map is a text too, and has the name of the map. `visit` must leave the keys of a map distinct texts.
 pub fn visit_free_texts(json: &mut Value, visit: &mut dyn FnMut(&str, &mut Value)) {
     let name = json["@type"]
         .as_str()
@@ -32,8 +34,13 @@ fn visit_fields(
         };
         match (field.kind(), value) {
             (Kind::Message(entry), Value::Object(entries)) if field.is_map() => {
-                for value in entries.values_mut() {
-                    visit_value(&entry.map_entry_value_field(), value, visit);
+                for (key, mut value) in std::mem::take(entries) {
+                    let mut key = Value::String(key);
+                    if entry.map_entry_key_field().kind() == Kind::String {
+                        visit(field.name(), &mut key);
+                    }
+                    visit_value(&entry.map_entry_value_field(), &mut value, visit);
+                    entries.insert(key.as_str().unwrap_or_default().to_owned(), value);
                 }
             }
             (_, Value::Array(elements)) if field.is_list() => {

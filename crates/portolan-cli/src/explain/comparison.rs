@@ -66,7 +66,15 @@ impl Comparison {
                 &mut all.edits,
                 list(&json, "edits"),
                 label,
-                &["summary", "request", "values", "doubt", "further_routes"],
+                &[
+                    "summary",
+                    "request",
+                    "values",
+                    "doubt",
+                    "further_routes",
+                    "further_requests",
+                    "omitted_requests",
+                ],
             );
             all.omitted_edits += count(&json, "omitted_edits") + keep_worst(&mut all.edits);
             let drains = portolan::admin::drains_between(old, new);

@@ -5,7 +5,9 @@
 mod assumptions;
 mod comparison;
 mod expect;
-mod new_errors;
+mod map_keys;
+mod missing;
+mod new_findings;
 mod output;
 mod plan;
 mod plan_text;

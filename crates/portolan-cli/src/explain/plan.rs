@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::assumptions::{Assumptions, HarmlessFilters};
 use super::comparison::{Comparison, rank};
-use super::new_errors::new_errors;
+use super::new_findings::NewFindings;
 use super::output::{INVALID, fail};
 use super::plan_text;
 use super::source::ConfigFiles;
@@ -29,8 +29,11 @@ const INCOMPLETE: u8 = 3;
 ///
 /// It also names the clusters, secrets and runtime layers that differ. These do not affect the exit code.
 ///
-/// Exit code: 0 if no change was found; 1 for a change; 2 if a file cannot be read, or if only NEW has an error of `portolan check`
-/// other than a missing resource; 3 if no change fails the plan, but the search has left something out or has found a change of the
+/// A newly missing resource is listed first. It is an error if NEW is a bootstrap without another source for it,
+/// such as CDS, and otherwise a warning.
+///
+/// Exit code: 0 if no change was found; 1 for a change; 2 if a file cannot be read, or if only NEW has such an error or another
+/// error of `portolan check`; 3 if no change fails the plan, but the search has left something out or has found a change of the
 /// kind `unknown`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct PlanArgs {
@@ -63,7 +66,7 @@ fn kinds() -> impl clap::builder::TypedValueParser<Value = usize> {
 }
 
 pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
-    let (comparison, errors) = match compare(args) {
+    let (comparison, findings) = match compare(args) {
         Ok(result) => result,
         Err(error) => {
             if args.markdown {
@@ -73,17 +76,18 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
         }
     };
     let mut plan = json!(comparison);
-    plan["errors"] = errors.iter().map(Found::json).collect();
+    plan["errors"] = findings.errors.iter().map(Found::json).collect();
+    plan["warnings"] = findings.warnings.iter().map(Found::json).collect();
     if args.json {
         say(format_args!("{plan:#}"));
     } else if args.markdown {
-        say(plan_text::markdown(&plan, &errors));
+        say(plan_text::markdown(&plan, &findings));
     } else {
-        say(plan_text::for_terminal(&plan, &errors));
+        say(plan_text::for_terminal(&plan, &findings));
     }
     // Such a change can be of any kind, so no `--fail-on` lets it pass.
     let has_unknown = comparison.kinds().any(|kind| kind == "unknown");
-    if !errors.is_empty() {
+    if !findings.errors.is_empty() {
         ExitCode::from(INVALID)
     } else if comparison.kinds().any(|kind| rank(kind) <= args.fail_on) {
         ExitCode::FAILURE
@@ -94,7 +98,7 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
     }
 }
 
-fn compare(args: &PlanArgs) -> Result<(Comparison, Vec<Found>), String> {
+fn compare(args: &PlanArgs) -> Result<(Comparison, NewFindings), String> {
     let old = ConfigFiles::load(&args.old, &args.options)?;
     let new = ConfigFiles::load(&args.new, &args.options)?;
     let sides = [&old, &new];
@@ -102,7 +106,10 @@ fn compare(args: &PlanArgs) -> Result<(Comparison, Vec<Found>), String> {
     let groups = groups_of(sides, args.group.as_deref());
     let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
     let comparison = Comparison::new(sides, &groups, &assumptions);
-    Ok((comparison, new_errors(sides, &groups, &args.options)))
+    Ok((
+        comparison,
+        NewFindings::between(sides, &groups, &args.options),
+    ))
 }
 
 /// The groups to compare. `None` has the nodes without a folder.

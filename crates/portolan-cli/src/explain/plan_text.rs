@@ -2,13 +2,16 @@
 
 use serde_json::Value;
 
+use super::new_findings::NewFindings;
 use super::output::{count, list, text};
 use super::source::place;
 use crate::check::counted;
 use crate::findings::Found;
 
-const MAX_ERRORS: usize = 50;
+const MAX_FINDINGS: usize = 50;
 
+const MISSING: &str =
+    "After the change, these resources are missing, unless Envoy gets them from elsewhere:";
 const HARMLESS: &str = "The plan assumes that these filters are harmless, as declared:";
 const CHANGED_CLUSTERS: &str =
     "These clusters have changed, so their requests can end differently:";
@@ -26,23 +29,26 @@ struct Doubts {
     remedies: Vec<String>,
 }
 
-pub(super) fn for_terminal(plan: &Value, errors: &[Found]) -> String {
+pub(super) fn for_terminal(plan: &Value, findings: &NewFindings) -> String {
     let mut lines = Vec::new();
-    if !errors.is_empty() {
-        lines.push(heading_of_errors(errors));
-        lines.extend(error_lines(errors).iter().map(|line| format!("  {line}")));
+    for (title, items) in finding_sections(findings) {
+        add_section(&mut lines, &title, &items);
     }
     lines.extend(describe_requests(plan, usize::MAX));
     for (title, items) in resource_sections(plan) {
-        if !items.is_empty() {
-            lines.push(title.to_owned());
-            lines.extend(items.iter().map(|item| format!("  {item}")));
-        }
+        add_section(&mut lines, title, &items);
     }
     if list(plan, "drains").is_empty() {
         lines.push("No listener drains its connections.".to_owned());
     }
     lines.join("\n")
+}
+
+fn add_section(lines: &mut Vec<String>, title: &str, items: &[String]) {
+    if !items.is_empty() {
+        lines.push(title.to_owned());
+        lines.extend(items.iter().map(|item| format!("  {item}")));
+    }
 }
 
 /// At most `max` edits of an impact, and its doubts.
@@ -53,7 +59,12 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
         lines.push(format!("  {:<13} {}", text(&edit["kind"]), summary(edit)));
         let values = list(edit, "values").iter().map(text);
         let details = values.chain([text(&edit["request"]["curl"])]);
-        for detail in details.chain(origin(edit)).chain(extent(edit)) {
+        let further = further_requests(edit).map(|curl| format!("also {curl}"));
+        for detail in details
+            .chain(origin(edit))
+            .chain(further)
+            .chain(extent(edit))
+        {
             lines.push(format!("  {:<13} {detail}", ""));
         }
     }
@@ -78,11 +89,11 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
     lines
 }
 
-pub(super) fn markdown(plan: &Value, errors: &[Found]) -> String {
-    let mut blocks = Vec::from_iter(markdown_section(
-        &heading_of_errors(errors),
-        &error_lines(errors),
-    ));
+pub(super) fn markdown(plan: &Value, findings: &NewFindings) -> String {
+    let mut blocks = Vec::new();
+    for (title, items) in finding_sections(findings) {
+        blocks.extend(markdown_section(&title, &items));
+    }
     blocks.extend(heading(plan).map(|heading| format!("**{heading}**")));
     let (edits, omitted) = edits_of(plan, usize::MAX);
     let mut items = Vec::new();
@@ -95,6 +106,7 @@ pub(super) fn markdown(plan: &Value, errors: &[Found]) -> String {
         let details = texts(edit, "values").into_iter().chain(origin(edit));
         lines.extend(details.map(|detail| code(&detail)));
         lines.push(code(&text(&edit["request"]["curl"])));
+        lines.extend(further_requests(edit).map(|curl| format!("also {}", code(&curl))));
         lines.extend(extent(edit));
         // Two spaces end a line of the item.
         items.push(lines.join("  \n  "));
@@ -204,6 +216,8 @@ fn heading(impact: &Value) -> Option<String> {
         0 if has("gaps") => "The search has listed no change for requests, but it is incomplete.",
         // No request takes the routes of a configuration that Envoy refuses.
         0 if has("errors") => return None,
+        // The search does not compute the effect of each missing resource.
+        0 if has("warnings") => return None,
         0 if has("changed_clusters") || has("other_resources") => {
             "The routes are unchanged, but other resources differ."
         }
@@ -214,20 +228,24 @@ fn heading(impact: &Value) -> Option<String> {
     Some(heading.to_owned())
 }
 
-fn heading_of_errors(errors: &[Found]) -> String {
-    format!(
-        "The change adds {} to the configuration:",
-        counted(errors.len(), "error")
-    )
+fn finding_sections(findings: &NewFindings) -> [(String, Vec<String>); 2] {
+    let errors = counted(findings.errors.len(), "error");
+    [
+        (
+            format!("The change adds {errors} to the configuration:"),
+            finding_lines(&findings.errors),
+        ),
+        (MISSING.to_owned(), finding_lines(&findings.warnings)),
+    ]
 }
 
-fn error_lines(errors: &[Found]) -> Vec<String> {
+fn finding_lines(findings: &[Found]) -> Vec<String> {
     let mut lines = Vec::new();
-    for error in errors.iter().take(MAX_ERRORS) {
-        lines.extend(error.to_string().lines().map(str::to_owned));
+    for found in findings.iter().take(MAX_FINDINGS) {
+        lines.extend(found.to_string().lines().map(str::to_owned));
     }
-    if errors.len() > MAX_ERRORS {
-        lines.push(format!("and {} more", errors.len() - MAX_ERRORS));
+    if findings.len() > MAX_FINDINGS {
+        lines.push(format!("and {} more", findings.len() - MAX_FINDINGS));
     }
     lines
 }
@@ -255,12 +273,20 @@ fn summary(edit: &Value) -> String {
     format!("{}{mark}", text(&edit["summary"]))
 }
 
+fn further_requests(edit: &Value) -> impl Iterator<Item = String> {
+    list(edit, "further_requests")
+        .iter()
+        .map(|request| text(&request["curl"]))
+}
+
 fn extent(edit: &Value) -> Option<String> {
+    let unnamed = if list(edit, "further_requests").is_empty() {
+        ("further_routes", "further route")
+    } else {
+        ("omitted_requests", "further path")
+    };
     let mut parts = Vec::new();
-    for (field, thing) in [
-        ("further_routes", "further route"),
-        ("further_listeners", "further listener"),
-    ] {
+    for (field, thing) in [unnamed, ("further_listeners", "further listener")] {
         if count(edit, field) > 0 {
             parts.push(format!("and {}", counted(count(edit, field), thing)));
         }

@@ -115,6 +115,10 @@ impl ConfigFiles {
         }
     }
 
+    pub(super) fn is_dump(&self) -> bool {
+        matches!(self, Self::File(content, _) if content.is_dump())
+    }
+
     /// The sections of a file that is a bootstrap.
     pub(super) fn bootstrap(&self) -> Option<Bootstrap> {
         match self {

@@ -11,6 +11,8 @@ use portolan::types::Any;
 use portolan_files::{Printer, visit_free_texts};
 use serde_json::{Map, Value, json};
 
+use super::map_keys::PUBLIC_MAPS;
+
 const MAX_LINES: usize = 6;
 const MAX_VALUE_BYTES: usize = 120;
 /// The equal characters before the first difference of two long values.
@@ -50,7 +52,7 @@ const PUBLIC_FIELDS: &[&str] = &[
     "upgrade_type",
 ];
 
-/// Starts a text that the differ compares, and that the output leaves out.
+/// Encloses a text that the differ compares, and that the output leaves out. No text contains it otherwise.
 const HIDDEN: char = '\0';
 
 /// A line for each changed field of these messages. The text before a pair is the name of its filter, or empty.
@@ -69,8 +71,13 @@ pub(super) fn describe<'m>(
         for field in fields {
             let [before, after] = [field.before, field.after]
                 .map(|side| side.as_ref().map_or_else(|| "unset".to_owned(), show));
+            let path = without_hidden(&field.path);
+            if before == after {
+                lines.push(format!("{filter}{colon}{path} changed"));
+                continue;
+            }
             let [before, after] = shortened([&before, &after]);
-            lines.push(format!("{filter}{colon}{} {before} → {after}", field.path));
+            lines.push(format!("{filter}{colon}{path} {before} → {after}"));
         }
     }
     omitted += lines.len().saturating_sub(MAX_LINES);
@@ -105,11 +112,13 @@ fn comparable(message: &Any) -> Value {
     let mut json = Printer::new().json(&message.type_url, &message.value);
     visit_free_texts(&mut json, &mut |field, value| {
         let has_parameter = value.as_str().is_some_and(|text| text.contains(['?', '=']));
-        if has_parameter || !PUBLIC_FIELDS.contains(&field) {
+        let has_marker = value.as_str().is_some_and(|text| text.contains(HIDDEN));
+        let is_public = PUBLIC_FIELDS.contains(&field) || PUBLIC_MAPS.contains(&field);
+        if has_parameter || has_marker || !is_public {
             let text = value
                 .as_str()
                 .map_or_else(|| value.to_string(), str::to_owned);
-            *value = format!("{HIDDEN}{text}").into();
+            *value = format!("{HIDDEN}{}{HIDDEN}", text.replace(HIDDEN, "\\0")).into();
         }
     });
     if let Some(fields) = json.as_object_mut() {
@@ -124,7 +133,7 @@ fn name_headers(fields: &mut Map<String, Value>) {
     let revealed = |text: &Value| {
         text.as_str()
             .unwrap_or_default()
-            .trim_start_matches(HIDDEN)
+            .trim_matches(HIDDEN)
             .to_owned()
     };
     for (field, is_for_clients) in [
@@ -161,12 +170,21 @@ fn add_missing_objects(json: &mut Value, other: &Value) {
         return;
     };
     for (name, other) in others {
+        // Hidden keys look alike, so an added or removed entry stays in one line.
+        if name.contains(HIDDEN) && !fields.contains_key(name) {
+            continue;
+        }
         if other.as_object().is_some_and(|inner| !inner.is_empty()) {
             add_missing_objects(fields.entry(name).or_insert_with(|| json!({})), other);
         } else if other[0].is_object() {
             fields.entry(name).or_insert_with(|| json!([]));
         }
     }
+}
+
+/// A path has the keys of maps, and the names of the elements of lists.
+fn without_hidden(path: &str) -> String {
+    Vec::from_iter(path.split(HIDDEN).step_by(2)).join(REDACTED)
 }
 
 /// The value as in YAML's flow style.
@@ -179,7 +197,8 @@ fn show(value: &Value) -> String {
         }
         Value::Object(fields) => {
             let fields = fields.iter().filter(|(name, _)| *name != "@type");
-            let fields = fields.map(|(name, value)| format!("{name}: {}", show(value)));
+            let fields =
+                fields.map(|(name, value)| format!("{}: {}", without_hidden(name), show(value)));
             format!("{{{}}}", Vec::from_iter(fields).join(", "))
         }
         _ => value.to_string(),

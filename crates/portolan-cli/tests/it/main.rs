@@ -20,6 +20,7 @@ mod machine;
 mod on_call;
 mod operate;
 mod plan;
+mod plan_bootstraps;
 mod production;
 mod proxies;
 mod released;
