@@ -32,6 +32,7 @@ use prost::Message;
 /// message has a `HashMap`, or if it comes from another version of prost.
 ///
 /// Virtual hosts and locality endpoints do not implement the trait, since these messages do not contain their resource name.
+/// For a virtual host, see [`vhds_host`](crate::build::vhds_host).
 pub trait TypedResource: Message + Sized {
     /// The type URL.
     const TYPE_URL: TypeUrl;

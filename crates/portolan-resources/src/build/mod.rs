@@ -2,7 +2,7 @@
 //!
 //! Each function returns an ordinary message of Envoy's API, so you can set its other fields. The traits in this module,
 //! such as [`ClusterExt`], add setters to these messages; [`setters`] imports all of them. Resources refer to each other
-//! through ADS, unless you pass another `ConfigSource`. Only [`route_configuration_from`] returns an encoded resource.
+//! through ADS, unless you pass another `ConfigSource`. Only [`route_configuration_from`] and [`vhds_host`] return an encoded resource.
 //!
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
 //! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
@@ -73,6 +73,7 @@ mod shared_host;
 mod tcp_proxy;
 mod text;
 mod tls;
+mod vhds;
 
 pub use access_log::{FileAccessLogExt, file_access_log};
 pub use address::socket_address;
@@ -128,6 +129,7 @@ pub use tls::{
     DownstreamTlsExt, SecretSourceExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls,
     upstream_tls, upstream_tls_from_file,
 };
+pub use vhds::{vhds_host, vhds_route_configuration};
 
 /// All setters of this module, for a glob import.
 pub mod setters {
