@@ -82,11 +82,8 @@ impl<'a> Way<'a> {
             return self.doubt("the evaluator does not model vhost_header");
         }
         let found = table.find(&request.authority);
-        let is_fixed = |(at, is_exact): (usize, bool)| {
-            is_exact && table.hosts[at].place.name == table.place.name
-        };
-        if table.config.vhds.is_some() && !found.is_some_and(is_fixed) {
-            self.doubt("the virtual hosts depend on Envoy's subscriptions to VHDS");
+        if let Some(doubt) = table.doubt_of_vhds(found) {
+            self.doubt(doubt);
         }
         let Some((at, _)) = found else {
             let name = &table.place.name;

@@ -21,6 +21,7 @@ pub(crate) mod table;
 pub(crate) mod text;
 pub(crate) mod tuning;
 pub(crate) mod unmodelled;
+pub(crate) mod vhds;
 
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher as _};

@@ -6,14 +6,13 @@ use std::ops::Bound;
 use std::sync::OnceLock;
 
 use portolan_core::Snapshot;
-use portolan_core::well_known::VIRTUAL_HOST;
 use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
-use prost::Message as _;
 
 use super::FieldPlace;
 use super::rule::RouteRule;
 use super::unmodelled::{UnmodelledFields, name_fields};
+use super::vhds::{HostOrigin, add_discovered};
 use crate::request::split_port;
 
 #[derive(Debug)]
@@ -39,6 +38,7 @@ pub(crate) struct HostRoutes {
     /// Without the three fields above.
     pub(crate) config: VirtualHost,
     pub(crate) place: FieldPlace,
+    pub(crate) origin: HostOrigin,
     pub(crate) ignores_parameters: bool,
     /// The number of routes that answer with no error.
     pub(crate) serving_routes: usize,
@@ -61,21 +61,16 @@ impl RouteTable {
         place: FieldPlace,
         snapshot: &Snapshot,
     ) -> Self {
-        let prefix = take(&mut config.name) + "/";
-        let own = take(&mut config.virtual_hosts).into_iter().enumerate();
-        let own = own.map(|(at, host)| (host, place.field(format_args!("virtual_hosts[{at}]"))));
-        let set = snapshot
-            .set(&VIRTUAL_HOST)
-            .filter(|_| config.vhds.is_some());
-        let discovered = set.into_iter().flat_map(|set| set.iter());
-        let discovered = discovered.filter(|host| host.name().starts_with(&prefix));
-        let discovered = discovered.filter_map(|host| {
-            Some((VirtualHost::decode(host.body()).ok()?, FieldPlace::of(host)))
-        });
+        let name = take(&mut config.name);
         let ignores_parameters = config.ignore_path_parameters_in_path_matching;
-        let hosts = own.chain(discovered);
-        let hosts = hosts.map(|(host, place)| HostRoutes::new(host, place, ignores_parameters));
-        let hosts: Vec<_> = hosts.collect();
+        let mut hosts = Vec::new();
+        for (at, host) in take(&mut config.virtual_hosts).into_iter().enumerate() {
+            let place = place.field(format_args!("virtual_hosts[{at}]"));
+            hosts.push(HostRoutes::new(host, place, ignores_parameters));
+        }
+        if config.vhds.is_some() {
+            add_discovered(&mut hosts, &name, &config, &place, snapshot);
+        }
         let mut routes = hosts.iter().flat_map(|host| &host.routes);
         let mut table = Self {
             settings: settings_of(&config),
@@ -169,6 +164,7 @@ impl HostRoutes {
             routes: take(&mut config.routes),
             config,
             place,
+            origin: HostOrigin::Inline,
             ignores_parameters,
             rules: OnceLock::new(),
         }

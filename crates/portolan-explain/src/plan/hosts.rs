@@ -129,10 +129,13 @@ impl<'a> ImpactSearch<'a> {
                 continue;
             };
             if seen.insert(positions) {
+                let hosts = [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?]));
+                // An equal host can stop reaching the proxies, for example if it is now sent on demand.
+                let [old_origin, new_origin] = hosts.map(|side| side.map(|host| host.origin));
                 self.compare_hosts(&HostPair {
                     request,
-                    hosts: [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?])),
-                    is_same_above,
+                    hosts,
+                    is_same_above: is_same_above && old_origin == new_origin,
                     reads_differently,
                     filter_paths: &filter_paths,
                 });

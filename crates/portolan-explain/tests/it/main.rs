@@ -24,3 +24,4 @@ mod shadowed;
 mod silence;
 mod unmodelled;
 mod unusual;
+mod vhds;
