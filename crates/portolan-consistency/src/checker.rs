@@ -8,6 +8,7 @@ use portolan_references::inner_name;
 
 use crate::change::{EntryChange, changes, cover_same_types};
 use crate::cycles::{Cycles, cycle_of, members, shortest_cycle};
+use crate::domains::{Baseline, DomainIndex};
 use crate::finding::{FindingKey, short};
 use crate::links::{expects_referrers, identified_by, is_missing, is_no_service_name};
 use crate::on_demand::OnDemandHosts;
@@ -32,6 +33,7 @@ pub struct Checker {
     /// The listeners of each bound address.
     listeners: BTreeMap<String, BTreeSet<Name>>,
     cycles: Cycles,
+    domains: DomainIndex,
     on_demand_hosts: OnDemandHosts,
     #[cfg(feature = "schema")]
     struct_references: StructReferences,
@@ -48,6 +50,7 @@ impl Checker {
             is_proven_sound: true,
             listeners: BTreeMap::new(),
             cycles: Cycles::default(),
+            domains: DomainIndex::default(),
             on_demand_hosts: OnDemandHosts::default(),
             #[cfg(feature = "schema")]
             struct_references: StructReferences::default(),
@@ -58,6 +61,18 @@ impl Checker {
     /// Checks a snapshot. The cost depends on the resources that changed since the previous check, and on their
     /// referrers. One check, at the latest the first after a small change of names or references, also indexes all references.
     pub fn check(&mut self, next: &Snapshot) -> Report {
+        self.check_against(Baseline::None, next)
+    }
+
+    /// Like [`check`](Self::check), for a server that replaces `served` by `next`. A duplicate domain from VHDS is an error only if
+    /// this change introduces it.
+    #[doc(hidden)]
+    pub fn check_change(&mut self, served: Option<&Snapshot>, next: &Snapshot) -> Report {
+        let served = served.filter(|served| !served.is_empty());
+        self.check_against(served.map_or(Baseline::First, Baseline::Served), next)
+    }
+
+    fn check_against(&mut self, baseline: Baseline<'_>, next: &Snapshot) -> Report {
         if self
             .previous
             .as_ref()
@@ -82,6 +97,11 @@ impl Checker {
         self.check_struct_references(former_references, &changes, next);
         self.check_addresses(&changes);
         self.check_on_demand_hosts(&changes, next);
+        let for_domains = self.checks.policy_for_domains();
+        if for_domains != Policy::Ignore {
+            self.domains.update(&changes, next);
+            self.domains.report(baseline, for_domains, &mut self.store);
+        }
         self.check_external_types(next);
         self.previous = Some(next.clone());
         self.store.report(self.checks.most_shown)

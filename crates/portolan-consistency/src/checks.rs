@@ -44,6 +44,8 @@ pub struct Checks {
     policies: BTreeMap<FindingKind, Policy>,
     /// The policy for errors of the kinds without one of their own.
     errors: Policy,
+    /// The policy for a duplicate domain from VHDS, if there is no validator.
+    domains: Policy,
     ignored_fields: Vec<(FindingKind, String)>,
     pub(crate) external_types: BTreeSet<TypeUrl>,
     external: BTreeMap<TypeUrl, BTreeSet<String>>,
@@ -63,6 +65,7 @@ impl Checks {
             references: Arc::new(references),
             policies: BTreeMap::new(),
             errors: Policy::Warn,
+            domains: Policy::Ignore,
             ignored_fields: Vec::new(),
             external_types: BTreeSet::new(),
             external: BTreeMap::new(),
@@ -125,6 +128,16 @@ impl Checks {
     #[must_use]
     pub fn with_ignored_field(mut self, kind: FindingKind, field: impl Into<String>) -> Self {
         self.ignored_fields.push((kind, field.into()));
+        self
+    }
+
+    /// Denies a duplicate domain from VHDS without validating any field, unless the checks of the files ignore it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_domains_denied(mut self, of_files: &Self) -> Self {
+        if of_files.policy_for_domains() != Policy::Ignore {
+            self.domains = Policy::Deny;
+        }
         self
     }
 
@@ -204,6 +217,20 @@ impl Checks {
             Severity::Warning | Severity::Info => Policy::Warn,
         };
         self.policies.get(&kind).copied().unwrap_or(default)
+    }
+
+    /// A duplicate domain from VHDS has the same policy as one between inline hosts.
+    pub(crate) fn policy_for_domains(&self) -> Policy {
+        if self.ignores_field(FindingKind::Structure, "domains") {
+            return Policy::Ignore;
+        }
+        #[cfg(feature = "schema")]
+        if let Some((validator, _)) = &self.schema {
+            let message = "envoy.config.route.v3.RouteConfiguration";
+            let own = validator.policy(message, "", crate::schema::Rule::Structure);
+            return own.unwrap_or_else(|| self.policy(FindingKind::Structure));
+        }
+        self.domains
     }
 
     /// Checks a whole snapshot. To check successive snapshots at the cost of their differences, use a [`Checker`].

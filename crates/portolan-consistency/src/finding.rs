@@ -36,6 +36,11 @@ pub(crate) struct FindingKey {
     pub(crate) nth: usize,
 }
 
+impl FindingKey {
+    /// The `nth` of a domain that another resource has too. The violations within a resource have the same kind, and count from 0.
+    pub(crate) const SHARED_DOMAIN: usize = usize::MAX;
+}
+
 /// A kind of [`Finding`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
@@ -64,6 +69,9 @@ pub enum FindingKind {
     Schema,
     /// Fields of a resource do not fit together, and clients reject it: for instance, two virtual hosts have an equal
     /// domain. Requires the feature `schema` and [`Checks::with_schema`](crate::Checks::with_schema).
+    ///
+    /// The domains of virtual hosts from VHDS count too, unless these are sent on demand. In a publish loop, such a duplicate is an
+    /// error only if a change introduces it. In a group's first snapshot it is a warning, which no policy denies.
     Structure,
     /// No request reaches a route, because earlier routes take all its requests. Requires the feature `explain`.
     Shadowed,
@@ -200,6 +208,13 @@ impl Finding {
             }
             _ => None,
         })
+    }
+
+    /// The domain, if the finding is about virtual hosts in different resources that share it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_domain(&self) -> Option<&str> {
+        (self.key.nth == FindingKey::SHARED_DOMAIN).then_some(self.value())
     }
 
     /// The policy that applies to this finding.

@@ -44,6 +44,7 @@ mod checker;
 mod checks;
 mod compat;
 mod cycles;
+mod domains;
 mod finding;
 mod links;
 mod on_demand;

@@ -34,6 +34,7 @@ const MAX_FOR_COMMON_CHECKER: usize = 1_000;
 #[derive(Debug)]
 pub(crate) struct Folders {
     directory: Directory,
+    purpose: Purpose,
     reader: Reader,
     proxies: Proxies,
     checks: Arc<Checks>,
@@ -43,6 +44,15 @@ pub(crate) struct Folders {
     /// The nodes without a folder. Their files are the shared ones.
     shared: Group,
     folders: BTreeMap<String, Group>,
+}
+
+/// The reason to read a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The files are checked once, by themselves.
+    Check,
+    /// The files are checked as a change of the served ones. Findings without an effect are left out.
+    Serve,
 }
 
 #[derive(Debug)]
@@ -68,8 +78,15 @@ pub(crate) enum GroupVerdict {
 }
 
 impl Folders {
-    /// `infos` decides whether there are findings without an effect.
-    pub(crate) fn new(path: &Path, options: &FileOptions, infos: Policy) -> Result<Self, String> {
+    pub(crate) fn new(
+        path: &Path,
+        options: &FileOptions,
+        purpose: Purpose,
+    ) -> Result<Self, String> {
+        let infos = match purpose {
+            Purpose::Check => Policy::Warn,
+            Purpose::Serve => Policy::Ignore,
+        };
         let proxies = options.proxies();
         let checks = proxies.checks();
         let checks = Arc::new(checks.with_policy(FindingKind::Unreferenced, infos));
@@ -78,6 +95,7 @@ impl Folders {
                 path: path.to_owned(),
                 exclude: options.exclude.clone(),
             },
+            purpose,
             reader: options.reader()?,
             proxies,
             common_checker: Checker::new(Arc::clone(&checks)),
@@ -90,7 +108,7 @@ impl Folders {
 
     /// Reads a directory once.
     pub(crate) fn load(path: &Path, options: &FileOptions) -> Result<Self, Box<Found>> {
-        let mut folders = Self::new(path, options, Policy::Warn).map_err(Found::unreadable)?;
+        let mut folders = Self::new(path, options, Purpose::Check).map_err(Found::unreadable)?;
         let listing = folders.list();
         let listing = listing.map_err(|error| Found::unreadable(error).in_file(path))?;
         let reads = folders.read(&listing, false);
@@ -155,7 +173,8 @@ impl Folders {
         if changed.contains(&None) {
             self.shared.snapshot = self.shared.files.layer.snapshot().clone();
             let checker = &mut self.common_checker;
-            self.shared.check(is_readable.then_some(checker), None);
+            self.shared
+                .check(is_readable.then_some(checker), None, self.purpose);
         }
         let shared = &self.shared.files;
         for name in changed.iter().flatten() {
@@ -169,7 +188,7 @@ impl Folders {
             let checker = own.as_mut().unwrap_or(&mut self.common_checker);
             let is_readable = is_readable && group.files.is_readable();
             group.snapshot = group.files.layer.over(&shared.layer, &group.snapshot);
-            group.check(is_readable.then_some(checker), Some(shared));
+            group.check(is_readable.then_some(checker), Some(shared), self.purpose);
             group.checker = own;
             let has_errors = group.findings.iter().any(is_error);
             group.decide(has_errors || !is_readable, shared);
@@ -321,8 +340,11 @@ impl Group {
     }
 
     /// There is no checker if a file cannot be read, because its resources would count as missing.
-    fn check(&mut self, checker: Option<&mut Checker>, shared: Option<&Files>) {
-        let report = checker.map(|checker| checker.check(&self.snapshot));
+    fn check(&mut self, checker: Option<&mut Checker>, shared: Option<&Files>, purpose: Purpose) {
+        let report = checker.map(|checker| match purpose {
+            Purpose::Check => checker.check(&self.snapshot),
+            Purpose::Serve => checker.check_change(self.last_served.as_ref(), &self.snapshot),
+        });
         let scopes = shared.into_iter().chain([&self.files]);
         let local = Local::of(scopes.flat_map(Files::contents));
         let findings = report.iter().flat_map(|report| report.findings());

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan::ControlPlane;
-use portolan::consistency::{Policy, Severity};
+use portolan::consistency::Severity;
 use portolan::core::internal::lock;
 use portolan::core::internal::text::cut_chars;
 use portolan::core::{Snapshot, SnapshotBuilder};
@@ -27,7 +27,9 @@ use super::protection::{Protected, Translated};
 use super::remembered::RememberedFolders;
 use crate::files::FileOptions;
 use crate::findings::{Found, some_of};
-use crate::folders::{Folders, Group, GroupVerdict, Listing, ReaderThread, Scope, Settling};
+use crate::folders::{
+    Folders, Group, GroupVerdict, Listing, Purpose, ReaderThread, Scope, Settling,
+};
 use crate::print::{complain, say};
 use crate::proxies::Proxies;
 use crate::terminal::escape;
@@ -119,7 +121,7 @@ pub(super) async fn follow(
     let publisher = plane.publisher();
     let flags = Arc::<Flags>::default();
     let mut poller = Poller {
-        folders: Folders::new(&args.directory, &args.options, Policy::Ignore)?,
+        folders: Folders::new(&args.directory, &args.options, Purpose::Serve)?,
         publisher: publisher.clone(),
         groups: FolderGroups::new(plane, !args.allow_mass_deletion),
         xds: plane.xds().clone(),

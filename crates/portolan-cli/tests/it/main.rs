@@ -27,3 +27,4 @@ mod released;
 mod released_plan;
 mod serve;
 mod standby;
+mod vhds;

@@ -126,7 +126,7 @@ impl Validator {
         violations
     }
 
-    pub(super) fn policy(&self, message: &str, field: &str, rule: Rule) -> Option<Policy> {
+    pub(crate) fn policy(&self, message: &str, field: &str, rule: Rule) -> Option<Policy> {
         // Most validators have no policy for a place, and need not build its name.
         if !self.places.is_empty() {
             let of_field = self.places.get(&format!("{message}.{field}"));

@@ -2,6 +2,7 @@
 
 mod again;
 mod declared;
+mod domains;
 mod kinds;
 mod references;
 mod schema;

@@ -71,7 +71,8 @@ impl<G: GroupKey> Consistency<G> {
         };
         let held = self.checkers().remove(proposal.group());
         let mut checker = held.unwrap_or_else(|| Checker::new(Arc::clone(checks)));
-        let report = findings.insert(Arc::new(checker.check(proposal.next())));
+        let report = checker.check_change(proposal.previous(), proposal.next());
+        let report = findings.insert(Arc::new(report));
         self.checkers().insert(proposal.group().clone(), checker);
         if report.is_denied() {
             Err(GateError::new(Inconsistent(Arc::clone(report))))
@@ -128,6 +129,7 @@ pub(crate) fn denied_resources(error: &GateError) -> Vec<Objection> {
         text: f.to_string(),
         missing: (f.target().filter(|_| f.kind() == FindingKind::Missing))
             .map(|url| (url.clone(), f.value().into())),
+        shared_domain: f.shared_domain().map(str::to_owned),
     };
     findings.map(describe).collect()
 }

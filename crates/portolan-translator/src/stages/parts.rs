@@ -124,6 +124,7 @@ fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<Objection>
         path: String::new(),
         text: found.to_string(),
         missing: None,
+        shared_domain: None,
     })
     .collect()
 }

@@ -99,6 +99,8 @@ pub(crate) struct Objection {
     pub(crate) text: String,
     /// The resource that the field refers to, if it is missing.
     pub(crate) missing: Option<Key>,
+    /// The domain that a virtual host in another resource has too. The checks put such a finding at the newcomer.
+    pub(crate) shared_domain: Option<String>,
 }
 
 impl Objection {
@@ -110,6 +112,10 @@ impl Objection {
         from_nothing: &Pieces<'_>,
     ) -> Vec<(Piece, String)> {
         let piece = Piece::at(resource, &self.path);
+        if let Some(domain) = &self.shared_domain {
+            let text = taken_domain(&piece, domain);
+            return vec![(piece, text)];
+        }
         let mut denied = Vec::new();
         // The finding is at the later one of two claimants, which may be the one that had the domain before.
         if self.is_duplicate() {
@@ -201,10 +207,15 @@ fn new_claimants(piece: &Piece, change: &Pieces<'_>) -> Vec<(Piece, String)> {
                     "{claimant}: another filter chain matches the same connections for {name:?}"
                 )
             }
-            Some(name) => format!("{claimant}: another virtual host has the domain {name:?}"),
+            Some(name) => taken_domain(&claimant, &name),
             None => format!("{claimant}: another filter chain matches the same connections"),
         };
         claimants.push((claimant, text));
     }
     claimants
+}
+
+/// Unlike the finding, this text does not name the owner.
+fn taken_domain(claimant: &Piece, domain: &str) -> String {
+    format!("{claimant}: another virtual host has the domain {domain:?}")
 }

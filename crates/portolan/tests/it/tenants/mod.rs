@@ -13,3 +13,4 @@ mod restarts;
 mod siblings;
 mod status;
 mod unrelated;
+mod vhds;
