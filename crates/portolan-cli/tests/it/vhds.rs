@@ -51,6 +51,6 @@ async fn a_second_claim_of_a_domain_is_denied_also_after_a_restart_with_a_store(
 
     server.program.interrupt();
     let mut server = start();
-    server.program.find("inconsistent resources: VirtualHost");
+    server.program.find("not published");
     assert_eq!(served_hosts(&server).await, ["routes/shop"]);
 }

@@ -91,6 +91,15 @@ fn a_plan_shows_the_new_backend_of_a_host_from_vhds() {
     let old = gateway([host("shop", "shop", "a"), host("blog", "blog", "c")]);
     let new = gateway([host("shop", "shop", "b"), host("blog", "blog", "c")]);
     assert_eq!(kinds_of_changes(&old, &new), ["backend"]);
+    let impact = Evaluator::new(&old).compare(&Evaluator::new(&new));
+    let after = impact.changes()[0].after();
+    assert_eq!(after.outcome(), RequestOutcome::Forward);
+}
+
+#[test]
+fn a_plan_shows_a_deleted_host_from_vhds_as_lost() {
+    let old = gateway([host("shop", "shop", "a")]);
+    assert_eq!(kinds_of_changes(&old, &gateway([])), ["lost"]);
 }
 
 #[test]

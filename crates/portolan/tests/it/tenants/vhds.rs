@@ -117,7 +117,7 @@ async fn a_newcomer_fails_until_the_owner_gives_its_domain_up() {
             assert_eq!(gateway.owners("shop"), ["owner"]);
             assert_eq!(gateway.owners("blog"), ["known"]);
             assert_eq!(gateway.owners("mail"), ["neighbour"]);
-            let [error] = gateway.errors().try_into().unwrap();
+            let [error]: [String; 1] = gateway.errors().try_into().unwrap();
             assert!(error.starts_with(&format!("{newcomer}: ")), "{error}");
             assert!(
                 error.ends_with(r#"another virtual host has the domain "shop""#),
