@@ -18,6 +18,9 @@ mod first_control_plane {}
 #[doc = include_str!("../../docs/guide/from-go-control-plane.md")]
 mod from_go_control_plane {}
 
+#[doc = include_str!("../../docs/guide/large-gateway.md")]
+mod large_gateway {}
+
 #[doc = include_str!("../../docs/guide/message-types.md")]
 mod message_types {}
 

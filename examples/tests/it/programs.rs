@@ -77,6 +77,18 @@ fn callbacks_and_admission() {
 }
 
 #[test]
+fn large_gateway() {
+    shows(
+        env!("CARGO_BIN_EXE_large_gateway"),
+        &[
+            "the start sends 2000 of the hosts",
+            "an edit sends 1 of the hosts",
+            "failed: site \"blog\": VirtualHost \"routes/blog\": another virtual host has the domain",
+        ],
+    );
+}
+
+#[test]
 fn edge_gateway() {
     let program = Program::start(env!("CARGO_BIN_EXE_edge_gateway"), [""; 0]);
     assert_eq!(

@@ -4,7 +4,7 @@ use portolan_tests::{Bootstrap, Runner, TestError, ensure, note};
 
 use crate::mode::Mode;
 use crate::tally::{Pace, Tally};
-use crate::{Bench, edge_gateway, scenarios};
+use crate::{Bench, edge_gateway, large_gateway, scenarios};
 
 /// The runs, and whether they must lose requests. The run that must lose some shows that a loss is detected.
 const RUNS: [(&str, Mode, Expected); 6] = [
@@ -45,6 +45,11 @@ pub(crate) fn add(runner: &mut Runner, bench: &'static Bench) {
             let tally = edge_gateway::run(bench, bootstrap).await?;
             report(&case, &tally, Expected::Nothing)
         });
+    }
+    // VHDS needs delta.
+    for bootstrap in [Bootstrap::DELTA, Bootstrap::DELTA.unified_mux()] {
+        let case = format!("large_gateway {}", bootstrap.name());
+        runner.add_blocking(case, move || large_gateway::run(bench, bootstrap));
     }
 }
 

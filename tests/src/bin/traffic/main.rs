@@ -12,6 +12,7 @@ mod cluster;
 mod edge_gateway;
 mod gate;
 mod lab;
+mod large_gateway;
 mod mesh;
 mod mode;
 mod name_server;
