@@ -1,4 +1,4 @@
-# Takes the place of ../kubernetes/portolan.yaml: replicas that share their decisions through your etcd. docs/operate/replicas.md has
+# Takes the place of ../kubernetes/portolan.yaml: replicas that share their decisions through your etcd. docs/operate/etcd.md has
 # the steps, and creates the further Secret. Edit `image`, `--client-identity` and `--etcd`, and repeat your other edits of that file.
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -27,8 +27,23 @@ mod message_types {}
 #[doc = include_str!("../../docs/guide/own-data-plane.md")]
 mod own_data_plane {}
 
-#[doc = include_str!("../../docs/guide/replace-an-ads-server.md")]
-mod replace_an_ads_server {}
+#[doc = include_str!("../../docs/guide/node-hash-and-callbacks.md")]
+mod node_hash_and_callbacks {}
+
+#[doc = include_str!("../../docs/guide/lookups.md")]
+mod lookups {}
+
+#[doc = include_str!("../../docs/guide/steering.md")]
+mod steering {}
+
+#[doc = include_str!("../../docs/guide/tracked-translator.md")]
+mod tracked_translator {}
+
+#[doc = include_str!("../../docs/operate/transitions.md")]
+mod transitions {}
+
+#[doc = include_str!("../../docs/reference/field-checks.md")]
+mod field_checks {}
 
 #[doc = include_str!("../../docs/guide/service-mesh.md")]
 mod service_mesh {}

@@ -125,6 +125,7 @@
 //!   ads_config:
 //!     api_type: DELTA_GRPC
 //!     transport_api_version: V3
+//!     set_node_on_first_message_only: true  # otherwise each ACK repeats about 60 kB
 //!     grpc_services: [{ envoy_grpc: { cluster_name: control_plane } }]
 //!   cds_config: { resource_api_version: V3, ads: {} }
 //!   lds_config: { resource_api_version: V3, ads: {} }

@@ -41,7 +41,7 @@
 //! # }
 //! ```
 //!
-//! The example `sidecar_mesh` has a group for each node, and the page `docs/guide/translators.md` of the repository has a gateway
+//! The example `sidecar_mesh` has a group for each node, and the page `docs/guide/tracked-translator.md` of the repository has a gateway
 //! whose parts return values.
 //!
 //! # Rules

@@ -8,7 +8,7 @@
 //! portolan rollback edge --token-file state/token
 //! ```
 //!
-//! `docs/guide/your-own-server.md` explains the parts.
+//! `docs/guide/steering.md` explains the parts.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,5 +1,7 @@
 //! Tests the output of each example.
 
+use portolan::well_known::ENDPOINT;
+use portolan_examples::{DemoClient, node};
 use portolan_harness::{Program, exchange};
 
 /// Runs an example that exits by itself, and expects lines with these texts in this order.
@@ -31,6 +33,25 @@ fn custom_node_hash() {
             "groups: [Fleet { role: \"egress\", region: \"us\" }, Fleet {",
         ],
     );
+}
+
+#[tokio::test]
+async fn snapshot_cache() {
+    let mut program = Program::start(env!("CARGO_BIN_EXE_snapshot_cache"), ["127.0.0.1:0"]);
+    let line = program.expect("serving xDS on ");
+    let address = line.rsplit(' ').next().unwrap().parse().unwrap();
+    let mut proxy = node("envoy-1");
+    proxy.cluster = "edge".to_owned();
+    let mut client = DemoClient::connect(address, proxy).await.unwrap();
+    client.subscribe(&ENDPOINT, &["web"]).await;
+    client.next_update().await.unwrap();
+
+    program.enter("nowhere");
+    program.expect("\"nowhere\" is not published");
+    program.enter("127.0.0.2:9002");
+    let update = client.next_update().await.unwrap();
+    let body = &update.resources[0].resource.as_ref().unwrap().value;
+    assert!(String::from_utf8_lossy(body).contains("127.0.0.2"));
 }
 
 #[test]

@@ -69,6 +69,13 @@ fn the_first_chapter_has_the_source_of_the_minimal_example() {
 }
 
 #[test]
+fn the_chapter_on_caches_has_the_source_of_its_example() {
+    let example = include_str!("../../src/bin/snapshot_cache.rs");
+    let chapter = include_str!("../../../docs/guide/caches.md");
+    assert!(chapter.contains(example), "copy it into the chapter");
+}
+
+#[test]
 fn the_reference_has_each_feature() {
     let manifest = include_str!("../../../crates/portolan/Cargo.toml");
     let page = include_str!("../../../docs/reference/features.md");
