@@ -100,9 +100,13 @@ impl Catalogue {
             self.deviations.push(deviation);
             return Ok(());
         }
-        let [id, level, summary] = cells else {
-            bail!("a rule has an id, a level and a summary");
+        let [id, level, origin, summary] = cells else {
+            bail!("a rule has an id, a level, an origin and a summary");
         };
+        ensure!(
+            ["spec", "client", "ours"].contains(origin),
+            "an origin is spec, client or ours"
+        );
         let level = Level::ALL.into_iter().find(|known| known.name() == *level);
         ensure!(
             self.rules.iter().all(|rule| rule.id != *id),
@@ -132,8 +136,8 @@ impl Faults {
     pub(super) fn parse(text: &str) -> Result<Self> {
         let mut faults = Self::default();
         for cells in text.lines().filter_map(|line| row(line, 'B')) {
-            let [id, _, status] = cells[..] else {
-                bail!("a fault has an id, a summary and a status: {cells:?}");
+            let [id, _summary, _report, status] = cells[..] else {
+                bail!("a fault has an id, a summary, a report and a status: {cells:?}");
             };
             match status {
                 "test" => faults.tested.push(check_id(id)?),
@@ -164,15 +168,16 @@ mod tests {
     #[test]
     fn an_invalid_row_is_an_error() {
         let error = |row: &str| format!("{:#}", Catalogue::parse(row).unwrap_err());
-        assert!(error("| C-1 | MUST | x |").contains("\"C-1\" is not an id"));
-        assert!(error("| C-001 | WILL | x |").contains("a level is"));
+        assert!(error("| C-1 | MUST | spec | x |").contains("\"C-1\" is not an id"));
+        assert!(error("| C-001 | WILL | spec | x |").contains("a level is"));
         assert!(error("| C-001 | MUST |").contains("a summary"));
-        assert!(error("| C-001 | MUST | x |\n| C-001 | MAY | y |").contains("twice"));
+        assert!(error("| C-001 | MUST | spec | x |\n| C-001 | MAY | spec | y |").contains("twice"));
+        assert!(error("| C-001 | MUST | | x |").contains("an origin is"));
         assert!(error("").contains("no rule"));
         let twice = "## Deviations\n| C-001 to C-003 | x |\n| C-002 | y |";
         assert!(error(twice).contains("twice"));
         assert!(error("## Deviations\n| C-001 to 3 | x |").contains("\"3\" is not an id"));
-        assert!(Faults::parse("| B01 | x | unknown |").is_err());
+        assert!(Faults::parse("| B01 | x | | unknown |").is_err());
         assert!(Faults::parse("| B01 | x |").is_err());
     }
 }

@@ -118,9 +118,10 @@ fn check_id(text: &str) -> Result<String> {
 mod tests {
     use super::*;
 
-    const RULES: &str = "# Rules\n## SUB\n| C-051 | MUST | names replace |\n| C-052 | SHOULD | names wait |\n\
-                         | C-086 | MAY | be quiet |\n## Deviations\n| C-052 | they do not |\n";
-    const FAULTS: &str = "| B01 | a loop | test |\n| B30 | an order | not applicable: ordering |\n";
+    const RULES: &str = "# Rules\n## SUB\n| C-051 | MUST | spec | names replace |\n| C-052 | SHOULD | spec | names wait |\n\
+                         | C-086 | MAY | spec | be quiet |\n## Deviations\n| C-052 | they do not |\n";
+    const FAULTS: &str =
+        "| B01 | a loop | | test |\n| B30 | an order | | not applicable: ordering |\n";
 
     fn found(rules: &str, output: &str) -> Vec<String> {
         let catalogue = Catalogue::parse(rules).unwrap();
