@@ -113,8 +113,8 @@ impl ImpactSearch<'_> {
 
     /// Whether these virtual hosts treat all requests alike, if all that precedes them is equal.
     pub(super) fn is_unchanged_host(&self, hosts: [Option<&HostRoutes>; 2]) -> bool {
-        let [old, new] =
-            hosts.map(|side| side.map(|host| (&host.name, &host.config, &host.routes)));
+        let [old, new] = hosts
+            .map(|side| side.map(|host| (&host.name, host.origin, &host.config, &host.routes)));
         let mut routes = hosts[1].into_iter().flat_map(|host| &host.routes);
         old == new && !routes.any(|route| self.uses_changed_cluster(route))
     }
