@@ -24,7 +24,7 @@
 //
 // # Words
 //
-// `docs/internals/terms.md` defines *piece* and *member*.
+// `docs/reference/glossary.md` defines *piece*, and `docs/internals/terms.md` *member*.
 //
 // - A *run* is the immutable result of one call of a part's function. It is valid for a range of revisions, so jobs for different
 //   models work at the same time, and no lock is held while a function runs.

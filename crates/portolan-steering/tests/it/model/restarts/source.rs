@@ -69,7 +69,7 @@ impl Source {
         if name == "l0" && self.secret.is_some() && random.bool() {
             self.secret = Some(self.changes);
         }
-        // An invalid filter chain can cost a reconnecting node its chains; see the limits in `docs/internals/design/reconnects.md`.
+        // An invalid filter chain can cost a reconnecting node its chains; see `docs/reference/limits.md`.
         if is_invalid && !name.starts_with('f') {
             self.invalid = Some(name.clone());
         }
