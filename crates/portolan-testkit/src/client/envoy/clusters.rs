@@ -49,7 +49,7 @@ impl Warming {
         }
         *self
             .checked_at
-            .get_or_insert(now.saturating_add(first_check))
+            .get_or_insert_with(|| now.saturating_add(first_check))
             <= now
     }
 }
