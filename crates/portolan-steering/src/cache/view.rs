@@ -93,9 +93,7 @@ impl View for SteeredView {
     }
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
-        if self.driver.group().subscription_changed(self.id, change) {
-            self.driver.wake();
-        }
+        self.driver.group().subscription_changed(self.id, change);
         self.inner.get_mut().subscription_changed(change);
     }
 

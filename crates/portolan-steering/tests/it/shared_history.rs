@@ -230,19 +230,6 @@ fn stop(replica: Replica, cluster: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_was_stuck_before_the_history_began_starts_no_rollout() {
-    let disk = tempfile::tempdir().unwrap();
-    stop(
-        start_with_disk(&Remote::default(), disk.path(), "z").await,
-        "z",
-    );
-    let store = Remote::default();
-    let (_replicas, _nodes) = with_stuck_replica(&store).await;
-    let stuck = start_with_disk(&store, disk.path(), "z").await;
-    assert_eq!(stuck.holds(), [HoldCause::ReplicasDiffer]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_change_that_was_read_during_an_outage_rolls_out_after_a_restart() {
     for restarts_in_outage in 0..2 {
         let disk = tempfile::tempdir().unwrap();

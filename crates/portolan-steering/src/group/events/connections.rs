@@ -67,20 +67,12 @@ impl Group {
         }
     }
 
-    /// Returns whether the driver has work because of the change.
-    pub(crate) fn subscription_changed(
-        &mut self,
-        id: u64,
-        change: &SubscriptionChange<'_>,
-    ) -> bool {
+    pub(crate) fn subscription_changed(&mut self, id: u64, change: &SubscriptionChange<'_>) {
         let settings = &self.state.settings;
-        let Some(stream) = self.state.streams.get_mut(id) else {
-            return false;
-        };
-        if settings.counts_nodes() && settings.types.contains(change.type_url) {
+        let is_needed = settings.counts_nodes() && settings.types.contains(change.type_url);
+        if is_needed && let Some(stream) = self.state.streams.get_mut(id) {
             stream.subscription_changed(change);
         }
-        stream.own_endpoints.subscription_changed(change)
     }
 
     pub(crate) fn nacked(&mut self, id: u64, url: &TypeUrl, error: &str) {

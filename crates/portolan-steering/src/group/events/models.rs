@@ -13,7 +13,6 @@
 use std::time::Duration;
 
 use portolan_core::Snapshot;
-use portolan_core::well_known::ENDPOINT;
 
 use crate::archive::{Archive, Circumstances};
 use crate::configuration::compose::{compose, removed_secrets};
@@ -52,16 +51,7 @@ impl Group {
 
     /// A translation has passed the gates. Returns whether running nodes have waited for that.
     pub(crate) fn config_confirmed(&mut self) -> bool {
-        let state = &mut self.state;
-        let borrowed = &mut state.borrowed_endpoints;
-        let borrowed_before = borrowed.len();
-        // Unless the group itself has denied the translation, all assignments of the model are now from the source.
-        let published = self.deletions.published.take();
-        let is_denied = published.is_some() && published == self.deletions.denied;
-        if !is_denied && let Some(model) = self.staging.newest().or_else(|| state.archive.model()) {
-            borrowed.retain(|name, _| model.snapshot.lookup(&ENDPOINT, name).present().is_none());
-        }
-        std::mem::take(&mut state.has_stored_config) || borrowed.len() < borrowed_before
+        std::mem::take(&mut self.state.has_stored_config)
     }
 
     /// The translation has given no model, so the stored one stays in use.
@@ -103,7 +93,6 @@ impl Group {
             state.has_stored_config = false;
         }
         let id = model.id;
-        self.deletions.published = Some(id);
         // A change of endpoints does not take back the confirmation of a deletion.
         if last_published != Some(id) {
             self.deletions.guard = guard;
@@ -256,8 +245,6 @@ impl Group {
 
     fn replace_denied(&mut self, denied: &Config, base: &Config) {
         self.deletions.denied = Some(denied.id);
-        self.state
-            .borrow_endpoints(&base.snapshot, &denied.snapshot);
         self.replace_model(base);
         let state = &mut self.state;
         state

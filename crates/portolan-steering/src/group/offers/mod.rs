@@ -11,12 +11,11 @@
 //! | otherwise | its variant | its variant |
 //!
 //! The rows follow one rule: a running node may have something newer than this replica knows of, and is better off with that. A new
-//! node has nothing to lose. For the same reason, a running node gets no [endpoints from the shared store](retired_endpoints).
+//! node has nothing to lose.
 
 pub(super) mod arrivals;
 pub(super) mod left_out;
 pub(super) mod recognition;
-pub(super) mod retired_endpoints;
 pub(super) mod waking;
 
 use std::time::Duration;
@@ -53,19 +52,12 @@ impl Offer {
 
 /// The offer for a stream, which is a probe during a search. `None` if the stream must wait.
 pub(crate) fn offer(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<Offer> {
-    let mut offer = offer_without_probe(state, arrivals, id)?;
+    let offer = offer_without_probe(state, arrivals, id)?;
     if let Offer::Whole(assigned) = &offer
         && let Some(probing) = &mut state.streams.get_mut(id)?.probing
         && let Some(probe) = probing.variant(assigned, &state.archive, &state.settings)
     {
-        offer = Offer::Whole(probe);
-    }
-    let snapshot = match &mut offer {
-        Offer::Whole(variant) => &mut variant.snapshot,
-        Offer::Provisional(snapshot) | Offer::Partial(snapshot) => snapshot,
-    };
-    if let Some(reduced) = retired_endpoints::withhold(state, id, snapshot) {
-        *snapshot = reduced;
+        return Some(Offer::Whole(probe));
     }
     Some(offer)
 }

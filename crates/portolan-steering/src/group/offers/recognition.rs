@@ -136,7 +136,7 @@ fn has_labels(archive: &Archive, url: &TypeUrl) -> bool {
 }
 
 /// The distinct sets of a type that were published with the label that a SotW client claims.
-pub(super) fn sets_with_label(claim: &Claim, url: &TypeUrl, archive: &Archive) -> Vec<ResourceSet> {
+fn sets_with_label(claim: &Claim, url: &TypeUrl, archive: &Archive) -> Vec<ResourceSet> {
     let mut sets = Vec::<ResourceSet>::new();
     let Claim::Version(claimed) = claim else {
         return sets;

@@ -5,10 +5,7 @@ pub(super) mod streams;
 pub(super) mod timeline;
 pub(super) mod variants;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use portolan_core::{Name, Resource};
 
 use self::streams::Streams;
 use self::variants::{LeftOut, Variant, Variants, has_secret, needs_secret};
@@ -39,8 +36,6 @@ pub(crate) struct GroupState {
     pub(in crate::group) origin: Origin,
     /// Whether the configuration of the model is still the stored one, because the gates have denied all newer ones.
     pub(in crate::group) has_stored_config: bool,
-    /// The assignments from the shared store that have entered a model after a [denied deletion](super::deletions).
-    pub(in crate::group) borrowed_endpoints: BTreeMap<Name, Resource>,
 
     /// The revision of the decisions in the store; `None` until they were read.
     pub(crate) revision: Option<u64>,
@@ -83,7 +78,6 @@ impl GroupState {
             variants: Variants::default(),
             origin: Origin::Disk,
             has_stored_config: false,
-            borrowed_endpoints: BTreeMap::new(),
             revision,
             store_error: None,
             had_decisions_on_disk,

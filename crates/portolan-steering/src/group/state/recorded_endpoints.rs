@@ -1,22 +1,39 @@
-//! Finds the load assignments that this replica only has from the shared store.
+//! Finds the load assignments that this replica only has from the shared store, so that a preview can warn of them.
 //!
 //! The store gets a configuration with the endpoints of that moment, and no later changes of them. A replica whose source has never
-//! had one of its clusters knows no newer endpoints for that cluster.
+//! had one of its clusters knows no newer endpoints for that cluster. It still sends them, because a node's own can be even older.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use portolan_core::Name;
 use portolan_core::well_known::ENDPOINT;
-use portolan_core::{Name, Resource, Snapshot};
 
 use super::GroupState;
 use crate::configuration::{Config, ConfigId, set_of};
 
-/// The versions of each assignment. The store has several configurations, and their endpoints can differ.
-pub(crate) type RecordedEndpoints = BTreeMap<Name, Vec<Resource>>;
-
 impl GroupState {
-    pub(in crate::group) fn recorded_endpoints(&self) -> RecordedEndpoints {
-        let mut recorded = RecordedEndpoints::new();
+    /// The clusters that get such endpoints with this configuration.
+    pub(crate) fn clusters_with_recorded_endpoints(&mut self, config: ConfigId) -> BTreeSet<Name> {
+        let mut clusters = BTreeSet::new();
+        let recorded = self.recorded_assignments();
+        if recorded.is_empty() {
+            return clusters;
+        }
+        let Some(variant) = self.default_variant(config) else {
+            return clusters;
+        };
+        let snapshot = &variant.snapshot;
+        for name in &recorded {
+            if snapshot.lookup(&ENDPOINT, name).present().is_some() {
+                let users = snapshot.referrers(&*self.settings.references, &ENDPOINT, name);
+                clusters.extend(users.map(|cluster| cluster.name().clone()));
+            }
+        }
+        clusters
+    }
+
+    fn recorded_assignments(&self) -> BTreeSet<Name> {
+        let mut recorded = BTreeSet::new();
         let Some(model) = self.archive.model().filter(|_| self.settings.is_shared) else {
             return recorded;
         };
@@ -25,60 +42,19 @@ impl GroupState {
             .configs()
             .partition(|config| self.was_model(config));
         let of_model = set_of(&model.snapshot, &ENDPOINT);
-        let mut candidates = Vec::from_iter(self.borrowed_endpoints.values().cloned());
         for config in downloaded {
             let diff = set_of(&config.snapshot, &ENDPOINT).diff_from(&of_model);
-            candidates.extend_from_slice(diff.upserts());
-        }
-        for assignment in candidates {
-            let name = assignment.name();
-            if !own.iter().any(|config| self.has_from_source(config, name)) {
-                recorded.entry(name.clone()).or_default().push(assignment);
+            for assignment in diff.upserts() {
+                let name = assignment.name();
+                let was_in_source = own
+                    .iter()
+                    .any(|model| model.snapshot.lookup(&ENDPOINT, name).present().is_some());
+                if !was_in_source {
+                    recorded.insert(name.clone());
+                }
             }
         }
         recorded
-    }
-
-    /// Whether a model of this replica has an assignment, and has got it from the source.
-    pub(in crate::group) fn has_from_source(&self, model: &Config, name: &Name) -> bool {
-        let Some(assignment) = model.snapshot.lookup(&ENDPOINT, name).present() else {
-            return false;
-        };
-        let borrowed = self.borrowed_endpoints.get(name);
-        !borrowed.is_some_and(|borrowed| borrowed.same_content(assignment))
-    }
-
-    /// The served configuration `base` is about to become the model, in place of one that deletes too much.
-    pub(in crate::group) fn borrow_endpoints(&mut self, base: &Snapshot, denied: &Snapshot) {
-        let diff = set_of(base, &ENDPOINT).diff_from(&set_of(denied, &ENDPOINT));
-        for assignment in diff.upserts() {
-            let name = assignment.name();
-            let mut models = self.archive.history.iter();
-            if !models.any(|model| self.has_from_source(model, name)) {
-                self.borrowed_endpoints
-                    .insert(name.clone(), assignment.clone());
-            }
-        }
-    }
-
-    /// The clusters that get recorded endpoints with this configuration.
-    pub(crate) fn clusters_with_recorded_endpoints(&mut self, config: ConfigId) -> BTreeSet<Name> {
-        let mut clusters = BTreeSet::new();
-        let recorded = self.recorded_endpoints();
-        if recorded.is_empty() {
-            return clusters;
-        }
-        let Some(variant) = self.default_variant(config) else {
-            return clusters;
-        };
-        let snapshot = &variant.snapshot;
-        for name in recorded.keys() {
-            if snapshot.lookup(&ENDPOINT, name).present().is_some() {
-                let users = snapshot.referrers(&*self.settings.references, &ENDPOINT, name);
-                clusters.extend(users.map(|cluster| cluster.name().clone()));
-            }
-        }
-        clusters
     }
 
     /// The answers to a model outlast its place in the history.

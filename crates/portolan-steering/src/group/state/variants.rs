@@ -4,7 +4,6 @@
 //! the listeners, routes and clusters of `v1`, the `blog` that the voters had ACKed before, and the endpoints and secrets of `v2`. Its
 //! `origin` is `v1`. Its `content` is another id, because of `blog`.
 
-use std::cmp::Reverse;
 use std::sync::{Arc, OnceLock};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
@@ -42,10 +41,7 @@ impl Variant {
         archive: &Archive,
         settings: &Settings,
     ) -> Self {
-        // Removed endpoints come from the first snapshot that has them, and the copies are ordered by their ids.
-        let mut donors = Vec::from_iter(archive.configs());
-        donors[archive.history.len()..].sort_by_key(|copy| Reverse(copy.since));
-        let snapshots = donors.into_iter().map(|config| &config.snapshot);
+        let snapshots = archive.configs().map(|config| &config.snapshot);
         let snapshots: Vec<_> = snapshots.chain([&config]).collect();
         let model = snapshots[0];
         let mut snapshot = config.clone();

@@ -7,7 +7,6 @@
 pub(super) mod acks;
 pub(super) mod answer;
 pub(super) mod claims;
-pub(super) mod own_endpoints;
 pub(super) mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,13 +16,12 @@ use std::time::Duration;
 
 use portolan_core::internal::ReportedVersions;
 use portolan_core::internal::text::cut;
-use portolan_core::well_known::{CLUSTER, SECRET};
+use portolan_core::well_known::SECRET;
 use portolan_core::{Name, Node, Peer, Snapshot, SubscriptionChange, TurnEnd, TypeUrl, ValueId};
 
 use self::acks::{Acked, Acks};
 use self::answer::{Answer, BrokenSecret};
 use self::claims::Claims;
-use self::own_endpoints::OwnEndpoints;
 use self::subscriptions::Subscriptions;
 use super::quarantine::probing::Probing;
 use super::state::variants::Variant;
@@ -66,9 +64,8 @@ pub(crate) struct Stream {
 
     // The resources that it has from an earlier stream.
     pub(in crate::group) is_resumed: bool,
-    /// Without a plan or a quarantine, it has at most the claim for clusters.
+    /// Empty without a plan or a quarantine.
     pub(in crate::group) claims: Claims,
-    pub(in crate::group) own_endpoints: OwnEndpoints,
     /// See [`arrivals`](super::offers::arrivals).
     pub(in crate::group) kept: Option<Kept>,
     /// Whether the client may use a piece that the variant with this content [leaves out](super::offers::left_out).
@@ -150,7 +147,6 @@ impl Stream {
             subscribed_changes: None,
             is_resumed: false,
             claims: Claims::default(),
-            own_endpoints: OwnEndpoints::default(),
             kept: None,
             uses_left_out: None,
             offered: None,
@@ -191,12 +187,8 @@ impl Stream {
         if url.len() > MAX_ERROR || self.types.len() >= MAX_TYPES {
             return;
         }
-        if settings.is_shared {
-            self.own_endpoints.requested(url, versions);
-        }
         let url = TypeUrl::from(url);
-        let needs_claim = settings.counts_nodes() || (settings.is_shared && url == CLUSTER);
-        if has_versions && needs_claim && settings.types.contains(&url) {
+        if has_versions && settings.counts_nodes() && settings.types.contains(&url) {
             self.claims.add(url.clone(), versions);
             self.uses_left_out = None;
         }
@@ -291,7 +283,6 @@ impl Stream {
 
     /// Returns whether the turn ended with an answer to the loaded variant.
     pub(in crate::group) fn turn_ended(&mut self, turn: &TurnEnd<'_>) -> bool {
-        self.own_endpoints.sent(turn.permitted);
         let content = match &self.loaded {
             Some(loaded) if loaded.snapshot.id() == turn.loaded.id() => loaded.content,
             _ => return false,

@@ -1,7 +1,6 @@
 //! Histories in which all replicas are replaced by ones with empty disks. Each version of the source routes to a cluster of its own, and
 //! endpoints move before that cluster is removed.
 //!
-//! - While a node has a cluster, its endpoints never return to an earlier address.
 //! - Each route has a cluster with endpoints.
 //! - The release of the fleet sends no version that the source has reverted, and all nodes end with the source.
 
@@ -25,7 +24,7 @@ const TICK: Duration = Duration::from_millis(250);
 const SETTLING_SECONDS: u32 = 40;
 
 #[test]
-fn replicas_with_empty_disks_send_no_retired_endpoints_and_no_reverted_change() {
+fn replicas_with_empty_disks_send_no_reverted_change() {
     super::check(16, async |seed| {
         let mut world = World::start(seed).await;
         for round in 0..ROUNDS {
@@ -43,7 +42,7 @@ struct World {
     started: (Instant, SystemTime),
     replicas: Vec<Replica>,
     proxies: Vec<Proxy>,
-    /// The source. Its address only increases.
+    /// The source.
     cluster: String,
     address: u32,
     /// The cluster of the last reverted version.
@@ -178,12 +177,8 @@ impl World {
         let cluster = routes(std::slice::from_ref(&proxy.envoy));
         let endpoints = proxy.envoy.client.endpoints(&cluster);
         let address = endpoints.and_then(|body| body.strip_prefix("host=")?.parse().ok());
-        let has_returned = cluster == proxy.cluster && address < proxy.address;
         proxy.cluster.clone_from(&cluster);
         proxy.address = address;
-        if has_returned {
-            self.fault("a node got retired endpoints", node);
-        }
         if cluster != "-" && address.is_none() {
             self.fault("a route has no endpoints", node);
         }
