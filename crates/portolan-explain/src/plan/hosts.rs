@@ -10,7 +10,8 @@ use super::routes::HostPair;
 use crate::model::filters::ChainedFilter;
 use crate::model::manager::{ManagerModel, RouteSource};
 use crate::model::scopes::RouteScope;
-use crate::model::table::RouteTable;
+use crate::model::table::{HostRoutes, RouteTable};
+use crate::model::vhds::HostOrigin;
 use crate::model::{FieldPlace, digest};
 use crate::{Evaluator, HttpRequest};
 
@@ -130,6 +131,7 @@ impl<'a> ImpactSearch<'a> {
             };
             if seen.insert(positions) {
                 let hosts = [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?]));
+                self.note_change_of_layout(tables, hosts);
                 // An equal host can stop reaching the proxies, for example if it is now sent on demand.
                 let [old_origin, new_origin] = hosts.map(|side| side.map(|host| host.origin));
                 self.compare_hosts(&HostPair {
@@ -146,6 +148,38 @@ impl<'a> ImpactSearch<'a> {
             let port = base.port();
             self.gap(format!(
                 "port {port} reads paths, hosts or headers differently, and the search has found no request that shows it"
+            ));
+        }
+    }
+
+    /// The route configuration and a host from VHDS arrive in separate responses. So if a domain moves between the two, a running Envoy has
+    /// it twice or not at all in between, although both configurations treat its requests alike.
+    fn note_change_of_layout(
+        &mut self,
+        tables: [Option<&RouteTable>; 2],
+        hosts: [Option<&HostRoutes>; 2],
+    ) {
+        let ([Some(old_table), Some(new_table)], [Some(old), Some(new)]) = (tables, hosts) else {
+            return;
+        };
+        let was_inline = old.origin == HostOrigin::Inline;
+        let is_inline = new.origin == HostOrigin::Inline;
+        let routes = &new_table.place.name;
+        if was_inline == is_inline || old_table.place.name != *routes {
+            return;
+        }
+        let old_domains: HashSet<_> = old
+            .domains
+            .iter()
+            .map(|domain| domain.to_ascii_lowercase())
+            .collect();
+        if new
+            .domains
+            .iter()
+            .any(|domain| old_domains.contains(&domain.to_ascii_lowercase()))
+        {
+            self.gap(format!(
+                "a domain moves between VHDS and the inline hosts of {routes}, so a running Envoy can lose it; give the route configuration a new name in this change"
             ));
         }
     }

@@ -210,3 +210,20 @@ fn a_route_that_is_split_or_merged_has_an_entry_for_each_part() {
     assert_eq!(edits(&whole, &parts)[1..], ["backend +0"; 4]);
     assert_eq!(edits(&parts, &whole)[..4], ["backend +0"; 4]);
 }
+
+#[test]
+fn many_routes_of_one_path_do_not_hide_another_path_that_loses_its_guard() {
+    let mut routes = Vec::new();
+    for tenant in 0..11 {
+        let mut route = to("a", "/api");
+        route["match"]["headers"] =
+            json!([{"name": "x-tenant", "string_match": {"exact": tenant.to_string()}}]);
+        routes.push(route);
+    }
+    routes.push(to("a", "/admin"));
+    let (paths, _) = named_paths(&shop(&[rbac("f")], &routes), &shop(&[], &routes));
+    assert!(
+        paths.iter().any(|url| url == "http://shop/admin"),
+        "{paths:?}"
+    );
+}

@@ -112,3 +112,22 @@ fn a_plan_shows_an_unchanged_host_that_envoys_may_lose() {
         assert_eq!(kinds_of_changes(&gateway([shop()]), &new), ["unknown"]);
     }
 }
+
+#[test]
+fn a_plan_is_incomplete_if_a_host_moves_between_vhds_and_the_inline_hosts() {
+    let discovered = Evaluator::new(&gateway([host("shop", "shop", "a")]));
+    let mut routes = build::vhds_route_configuration("routes");
+    routes.virtual_hosts = vec![build::virtual_host(
+        "shop",
+        ["shop"],
+        [build::prefix_route("/", "a")],
+    )];
+    let inline = Evaluator::new(&gateway([routes.to_resource()]));
+    for impact in [discovered.compare(&inline), inline.compare(&discovered)] {
+        let gaps = impact.gaps().concat();
+        assert!(
+            gaps.contains("moves between VHDS and the inline hosts of routes"),
+            "{gaps}"
+        );
+    }
+}
