@@ -51,7 +51,7 @@ impl Client for ThrottledEnvoy {
             let mut unsent = self.unsent.iter_mut();
             match unsent.find(|older| older.type_url == newer.type_url) {
                 Some(older) => {
-                    newer.error = newer.error.or(older.error.take());
+                    newer.error = newer.error.or_else(|| older.error.take());
                     *older = newer;
                 }
                 None => self.unsent.push_back(newer),
