@@ -1,9 +1,8 @@
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, Publication, Selection, Snapshot, View};
+use portolan_core::{Publication, Selection, Snapshot, View};
 
 use crate::client::{Client, ExpectedReports, FEW_CLAIMS, Fit, ReplyReason, TypeState};
 use crate::response::{PostponedTurn, Turns};
@@ -261,19 +260,13 @@ impl Session {
                 });
             }
         }
-        self.resend_nacked_of(|state| {
-            if state.nacked.retry.expire(now) {
-                state.nacked.names()
-            } else {
-                BTreeSet::new()
-            }
-        });
+        self.resend_nacked_of(|state| state.nacked.retry.expire(now));
     }
 
     /// Re-sends the resources that the client NACKed, even if they did not change. This helps if the reason for the NACK was
     /// outside of them, such as a port that was in use.
     pub fn resend_nacked(&mut self) {
-        self.resend_nacked_of(|state| &state.nacked.names() | &state.nacked.overwritten);
+        self.resend_nacked_of(|_| true);
     }
 
     /// Ends all delays of the current transition, as an [urgent](portolan_core::Snapshot::urgent) publication does. The session
@@ -329,9 +322,13 @@ impl Session {
         self.client.resend_resumed()
     }
 
-    fn resend_nacked_of(&mut self, mut due_names: impl FnMut(&mut TypeState) -> BTreeSet<Name>) {
+    fn resend_nacked_of(&mut self, mut is_due: impl FnMut(&mut TypeState) -> bool) {
         for state in &mut self.client.types {
-            let names = due_names(state);
+            let names = if is_due(state) {
+                state.nacked.names()
+            } else {
+                continue;
+            };
             if names.is_empty() {
                 continue;
             }

@@ -141,12 +141,6 @@ impl InFlight {
         of_name.next().is_some_and(|newest| !newest.is_answered)
     }
 
-    /// Whether a response after this one has the name.
-    pub(crate) fn has_name_after(&self, nonce: Nonce, name: &Name) -> bool {
-        let mut responses = self.responses.iter();
-        responses.any(|response| response.id.nonce > nonce && response.names.contains(name))
-    }
-
     /// Adds a response. If there are too many, it returns the oldest one, which is forgotten. Heartbeats are forgotten first.
     pub(crate) fn push(&mut self, response: SentResponse) -> Option<SentResponse> {
         self.newest = Some(response.id.nonce);

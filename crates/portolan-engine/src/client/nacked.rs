@@ -21,9 +21,6 @@ pub(crate) struct NackedResources {
     pub(crate) substitutes: Substitutes,
     /// Only for a client and a type with false ACKs. They count in the status.
     pub(crate) false_acks: Option<Box<FalseAcks>>,
-    /// Invalid resources whose NACK a later one has overwritten, until they are sent again. They count only in the status. Each turn
-    /// drops the removed and unsubscribed ones, which limits their number.
-    pub(crate) overwritten: BTreeSet<Name>,
     pub(crate) retry: NackRetry,
     pub(crate) causes: NackCauses,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
@@ -43,7 +40,6 @@ impl NackedResources {
             suspects: Suspects::default(),
             substitutes: Substitutes::default(),
             false_acks: None,
-            overwritten: BTreeSet::new(),
             retry: NackRetry::default(),
             causes: NackCauses::default(),
             unreplaced: NackedBatches::new(max_batches),
@@ -71,12 +67,11 @@ impl NackedResources {
         self.false_acks
             .iter()
             .flat_map(|false_acks| false_acks.names())
-            .chain(&self.overwritten)
     }
 
     /// Whether the name is a [suspect](Self::is_suspect), or counts as NACKed [despite an ACK](Self::despite_acks).
     pub(crate) fn may_be_invalid(&self, name: &Name) -> bool {
-        if self.is_suspect(name) || self.overwritten.contains(name) {
+        if self.is_suspect(name) {
             return true;
         }
         self.false_acks

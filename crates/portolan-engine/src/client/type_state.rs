@@ -129,10 +129,6 @@ impl TypeState {
         if let Some(false_acks) = &mut self.nacked.false_acks {
             false_acks.review(set, &self.subscription);
         }
-        self.nacked.overwritten.retain(|name| {
-            set.entry(name)
-                .is_some_and(|resource| self.subscription.covers(resource))
-        });
     }
 
     /// The pending names of the set that need a reply as soon as their lookup ends (C-235).

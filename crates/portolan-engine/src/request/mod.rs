@@ -6,7 +6,6 @@ mod escape;
 mod late_nack;
 mod limits;
 mod new_type;
-mod overwritten_nack;
 mod sotw;
 
 use alloc::vec::Vec;

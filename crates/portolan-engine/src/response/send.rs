@@ -153,9 +153,6 @@ impl TypeState {
             false_acks.sent(id.nonce, &payload.resources);
         }
         self.nacked.batches.sent_again(&payload.names);
-        self.nacked
-            .overwritten
-            .retain(|name| !payload.names.contains(name));
         let unreplaced = &mut self.nacked.unreplaced;
         if self.subscription.is_wildcard() {
             unreplaced.sent_again(&payload.names);

@@ -203,45 +203,6 @@ fn shows_nack(run: &mut Run) -> bool {
     panic!("Envoy has not settled:\n{}", run.pair.transcript());
 }
 
-/// One request answers an edit of `a` and the invalid `b`, which is then repaired.
-fn before_a_repaired_mistake(edit: Edit) -> Run {
-    use Edit::{Invalid, Keep, NewPod};
-    let steps = vec![
-        ([edit, Keep, Keep, Keep], 6),
-        ([Keep, Invalid, Keep, Keep], 20),
-        ([Keep, NewPod, Keep, Keep], 20),
-    ];
-    Run::play(&History { interval: 8, steps })
-}
-
-#[test]
-fn c118_an_overwritten_nack_stays_in_the_status_until_its_resource_changes() {
-    assert!(!shows_nack(&mut before_a_repaired_mistake(Edit::NewPod)));
-    for is_removed in [false, true] {
-        let mut run = before_a_repaired_mistake(Edit::Invalid);
-        assert!(shows_nack(&mut run), "{}", run.pair.transcript());
-        if is_removed {
-            run.source
-                .remove(&portolan_core::well_known::ENDPOINT, ["a"]);
-        } else {
-            run.source.put([fixture::endpoints("a", 9)]);
-        }
-        run.probe(REST);
-        assert!(!shows_nack(&mut run), "{}", run.pair.transcript());
-    }
-}
-
-#[test]
-fn an_operator_can_resend_a_resource_whose_nack_was_overwritten() {
-    let mut run = before_a_repaired_mistake(Edit::Invalid);
-    run.pair.take_events();
-    // The cause was outside of the resource, such as a missing file.
-    run.pair.client.envoy.reject_when(|_| false);
-    run.pair.resend_nacked();
-    run.probe(REST);
-    assert!(!shows_nack(&mut run), "{}", run.pair.transcript());
-}
-
 proptest! {
     #![proptest_config(crate::seeded::config(200))]
 
