@@ -236,7 +236,8 @@ pub enum Reason {
     /// The client waits for a reply, even if nothing changed: after a first request or a new subscription, after it
     /// unsubscribed from a name that a wildcard covers, or for endpoints after their cluster was sent (C-259).
     Reply,
-    /// A TTL must be extended, or the client deletes the resource (C-292).
+    /// A TTL must be extended, or the client deletes the resource (C-292). Or an empty response confirms all versions that a reconnecting
+    /// delta client has claimed. Neither changes the resources of the client.
     Refresh,
 }
 

@@ -52,16 +52,14 @@ async fn a_node_is_behind_until_it_acks_and_nacking_after_a_nack() {
     assert_ne!(ty["acked_version"], ty["latest_version"]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_resumed_envoy_has_a_version_although_nothing_was_sent() {
+#[tokio::test]
+async fn a_resumed_client_has_a_version_although_nothing_was_sent() {
     let bed = Bed::new();
     bed.publish("edge", clusters(["a"]));
     let held = build::eds_cluster("a").to_resource().build().unwrap();
     let client = connect(&bed.xds, "n", "edge").await;
-    let mut envoy = build::node("n", "edge");
-    envoy.user_agent_name = "envoy".to_owned();
     let request = DeltaDiscoveryRequest {
-        node: Some(envoy),
+        node: Some(build::node("n", "edge")),
         type_url: CLUSTER.to_string(),
         resource_names_subscribe: vec!["*".to_owned()],
         initial_resource_versions: [("a".to_owned(), held.version().to_string())].into(),

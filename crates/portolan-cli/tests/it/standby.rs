@@ -29,7 +29,7 @@ async fn a_rollback_starts_from_the_configuration_that_the_nodes_keep() {
 
     let channel = connect(&standby.address).await.unwrap();
     let node = build::node("proxy", "edge");
-    let mut client = Delta::open_as(channel, node.clone(), &[]).await.unwrap();
+    let client = Delta::open_as(channel, node.clone(), &[]).await.unwrap();
     let resources = response.resources.into_iter();
     let request = DeltaDiscoveryRequest {
         node: Some(node),
@@ -38,7 +38,6 @@ async fn a_rollback_starts_from_the_configuration_that_the_nodes_keep() {
         ..DeltaDiscoveryRequest::default()
     };
     client.requests.send(request).unwrap();
-    assert_eq!(client.accept_names().await, [""; 0]);
     eventually(&url, &["history", "edge"], "started");
     let run = |args: &[&str]| portolan(&url, args, "").1;
     run(&["cancel-rollout", "edge", "--yes", "--wait", "0s"]);

@@ -535,8 +535,25 @@ fn c180_a_resumed_delta_wildcard_gets_one_empty_response_unless_the_client_is_en
                 .any(|event| matches!(event, Event::Resumed { .. }))
         );
         assert!(
-            matches!(events.last(), Some(Event::Settled { .. })),
+            events
+                .iter()
+                .any(|event| matches!(event, Event::Settled { .. })),
             "{events:?}"
         );
     }
+}
+
+#[test]
+fn a_resumed_delta_client_is_settled_without_an_ack_of_the_empty_response() {
+    let source = TestSource::new();
+    source.put([fixture::static_cluster("a").version("1")]);
+    let mut pair = Pair::new(PlainClient::delta(), &source);
+    pair.set_reading(false);
+    pair.client.resume(&CLUSTER, [], [("a", "1")]);
+    pair.drive();
+    let events = pair.take_events();
+    assert!(
+        matches!(events.last(), Some(Event::Settled { .. })),
+        "{events:?}"
+    );
 }
