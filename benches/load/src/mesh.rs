@@ -9,8 +9,7 @@ use portolan::prelude::*;
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::envoy::config::listener::v3::Listener;
-use portolan::types::envoy::config::route::v3::{RouteConfiguration, Vhds, VirtualHost};
-use prost::Message;
+use portolan::types::envoy::config::route::v3::VirtualHost;
 
 use crate::{assignment, cluster, resource_name};
 
@@ -157,26 +156,6 @@ pub(crate) fn endpoints(index: usize, revision: Option<usize>) -> ClusterLoadAss
         Some(revision) => assignment(index, revision),
         None => build::assignment(resource_name(index), []),
     }
-}
-
-/// The route configuration of [`Layout::Vhds`].
-pub(crate) fn routes_with_vhds() -> RouteConfiguration {
-    let mut routes = build::route_configuration(ROUTES, []);
-    routes.vhds = Some(Vhds {
-        config_source: Some(build::ads()),
-    });
-    routes
-}
-
-/// A virtual host of [`Layout::Vhds`], which each proxy gets without a request for its name.
-pub(crate) fn discovered_host(mut host: VirtualHost) -> ResourceBuilder {
-    host.name = format!("{ROUTES}/{}", host.name);
-    Resource::builder(
-        well_known::VIRTUAL_HOST,
-        host.name.as_str(),
-        host.encode_to_vec(),
-    )
-    .on_demand(false)
 }
 
 /// The route configuration of a group, with its selection of the hosts of all services.

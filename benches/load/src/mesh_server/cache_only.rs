@@ -74,7 +74,7 @@ impl CachedMesh {
                 self.publish_routes([added], service(added, Some(0))?.into(), None)
             }
             ["move", moves] => self.move_route(moves.parse()?, Some(0)),
-            ["move-to-empty", moves, ..] => self.move_route(moves.parse()?, None),
+            ["move-to-empty", moves] => self.move_route(moves.parse()?, None),
             ["fill", moves] => self.publish_endpoints(mesh::target_of_move(moves.parse()?), 0),
             _ => Err(format!("unknown command: {command}").into()),
         }
@@ -93,7 +93,11 @@ impl CachedMesh {
         let mut shared = vec![mesh::listener().to_resource().build()?];
         let mut inline_hosts = None;
         if self.layout == Layout::Vhds {
-            shared.push(mesh::routes_with_vhds().to_resource().build()?);
+            shared.push(
+                build::vhds_route_configuration(mesh::ROUTES)
+                    .to_resource()
+                    .build()?,
+            );
             shared.extend(self.discovered_hosts(0..self.service_count)?);
         } else {
             inline_hosts = Some(self.routes.shared_hosts(self.service_count));
@@ -170,7 +174,7 @@ impl CachedMesh {
             .into_iter()
             .map(|index| self.routes.virtual_host(index));
         hosts
-            .map(|host| mesh::discovered_host(host).build())
+            .map(|host| build::vhds_host(mesh::ROUTES, host).build())
             .collect()
     }
 }

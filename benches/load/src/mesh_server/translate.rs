@@ -33,7 +33,7 @@ struct Service {
     endpoint_revision: Option<usize>,
 }
 
-/// Like the gateway in `docs/guide/translators.md`, it has a part for each virtual host, which includes its service.
+/// Like the gateway in `docs/guide/tracked-translator.md`, it has a part for each virtual host, which includes its service.
 pub(super) fn gateway(
     _group: &String,
     model: &Reader,
@@ -58,7 +58,7 @@ pub(super) fn gateway_with_vhds(
     for name in &NAMES[..setting(model, SERVICE_COUNT)?] {
         model.include(DISCOVERED_HOST, name);
     }
-    out.add(&mesh::routes_with_vhds())?;
+    out.add(&build::vhds_route_configuration(mesh::ROUTES))?;
     Ok(())
 }
 
@@ -117,7 +117,10 @@ fn host(
 }
 
 fn discovered_host(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
-    out.insert(mesh::discovered_host(host_with_service(name, model)?))?;
+    out.insert(build::vhds_host(
+        mesh::ROUTES,
+        host_with_service(name, model)?,
+    ))?;
     Ok(())
 }
 
@@ -193,7 +196,7 @@ pub(super) fn edit(model: &mut Tables, command: &str) -> Result<(), BoxError> {
         }
         ["endpoints", revision] => set_service(model, EDITED, Some(revision.parse()?)),
         ["move", moves] => move_route(model, moves.parse()?, Some(0))?,
-        ["move-to-empty", moves, ..] => move_route(model, moves.parse()?, None)?,
+        ["move-to-empty", moves] => move_route(model, moves.parse()?, None)?,
         ["fill", moves] => set_service(model, mesh::target_of_move(moves.parse()?), Some(0)),
         ["add"] => {
             let added = *model.get(SETTINGS, SERVICE_COUNT).ok_or("no settings")?;

@@ -10,7 +10,7 @@
 //! | `routes R` | changes the routes of all groups; with a further word `urgent`, without debounce and rollout |
 //! | `route N` | makes edit N of one route; only for the gateway |
 //! | `move N` | makes move N of one route: adds a cluster, and deletes the previous one; only for the gateway |
-//! | `move-to-empty N urgent` | the same without endpoints for the new cluster, and without debounce and rollout |
+//! | `move-to-empty N` | the same without endpoints for the new cluster |
 //! | `fill N` | gives the cluster of move N its endpoints |
 //! | `add` | adds a further service to all groups |
 //! | `http` | answers with the address of the fleet page and the metrics; only Portolan |

@@ -228,8 +228,11 @@ impl<'a> Mesh<'a> {
                 let moved = self.phase(Phase::Move, server, operator, self.move_route(server));
                 run.costs.push(moved.await?);
                 self.confirm_move_in_envoy().await?;
-                run.costs.push(self.edit_in_move(server, operator).await?);
-                self.confirm_move_in_envoy().await?;
+                // In a rollout, only the canaries would wait.
+                if !self.row.setup.has_rollouts() {
+                    run.costs.push(self.edit_in_move(server, operator).await?);
+                    self.confirm_move_in_envoy().await?;
+                }
             }
         }
         Ok(())
@@ -242,11 +245,11 @@ impl<'a> Mesh<'a> {
 
     /// Measures an endpoint edit while a move waits for the endpoints of its cluster. Go sends that route at once.
     ///
-    /// The wait ends after 20 s, so each edit has a move of its own. The move is urgent, so that all proxies wait, and not only canaries.
+    /// The wait ends after 20 s, so each edit has a move of its own.
     async fn edit_in_move(&self, server: &Server, operator: &Operator) -> Result<Cost, Error> {
         self.moves.update(|moves| moves + 1);
         let target = target_of_move(self.moves.get());
-        let command = format!("move-to-empty {} urgent", self.moves.get());
+        let command = format!("move-to-empty {}", self.moves.get());
         self.change(server, &command, MeshChange::NoEndpoints(target), self.all)
             .await?;
         if self.row.setup.is_go() {

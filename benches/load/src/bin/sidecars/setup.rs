@@ -78,6 +78,10 @@ impl Setup {
         if self >= Self::Store { 16 } else { 8 }
     }
 
+    pub(crate) fn has_rollouts(self) -> bool {
+        self >= Self::Rollouts
+    }
+
     /// The server is at rest if it hardly works for this time. Steering has timers, and waits for its disk.
     pub(crate) fn rest(self) -> Duration {
         Duration::from_millis(if self >= Self::Store { 1000 } else { 250 })
@@ -96,7 +100,7 @@ impl Setup {
             ("--unshared", self.is_unshared()),
             ("--checks", self >= Self::Checks),
             (&store, self >= Self::Store),
-            ("--rollouts", self >= Self::Rollouts),
+            ("--rollouts", self.has_rollouts()),
             ("--one-rollout", self == Self::OneRollout),
             // The API of the page reports the end of a rollout. The page itself is only open in `all`.
             ("--page", self >= Self::Rollouts),
