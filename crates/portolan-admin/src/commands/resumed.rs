@@ -1,11 +1,13 @@
 //! Chooses the model that a release sends to the groups whose record has another model than this replica.
 //!
-//! It concerns the groups that a rollback of the fleet or a failed shared rollout holds. Say the record has `v2`, and this replica `v1`:
+//! It concerns the groups that a rollback of the fleet or a failed shared rollout holds. Such a group usually gets the model of its record.
+//! But say the record has `v2`, which was rolled back, and this replica has `v1`:
 //!
 //! | the other replicas | meaning | the group gets |
 //! |---|---|---|
 //! | one has `v2` | this replica lags | `v2` |
-//! | none has `v2` | replicas with empty stores have brought a revert | `v1` |
+//! | none has `v2`, and the nodes have `v1` | replicas with empty stores have brought a revert | `v1` |
+//! | none has `v2`, and the nodes lack `v1` | either, because a stopped replica is not listed | `release --all` refuses |
 //! | the model of one is unknown | either | `release --all` refuses |
 
 use std::collections::BTreeMap;
@@ -72,6 +74,10 @@ impl Desk {
         if resumption.own_model.is_none() {
             return Ok(false);
         }
+        // The model can be the correction, whose replica is restarting.
+        if !resumption.is_denied {
+            return Ok(false);
+        }
         if !self.fleet.knows_replicas() {
             return Err("this replica has no list of the replicas".to_owned());
         }
@@ -88,7 +94,16 @@ impl Desk {
         for (replica, model) in others.iter().zip(models) {
             model.map_err(|reason| format!("replica {}: {reason}", replica.name()))?;
         }
+        // If this replica lags after all, its model must not take the nodes further back.
+        if self.served_by(&resumption.group) != resumption.own_model {
+            return Err("no running replica has it, but a stopped one may".to_owned());
+        }
         Ok(true)
+    }
+
+    fn served_by(&self, group: &str) -> Option<ConfigId> {
+        let placement = self.steering().ok()?.placement(group)?;
+        Some(placement.served)
     }
 }
 
@@ -121,7 +136,7 @@ impl Resumed {
             )
         } else if self.reverted.contains_key(name) {
             format!(
-                "group {name:?} had gone on to {other}, which no replica has any more, so the release sends {model}"
+                "group {name:?} had gone on to {other}, which no running replica has, so the release sends {model}"
             )
         } else {
             format!(

@@ -267,6 +267,40 @@ async fn a_release_of_the_fleet_is_refused_while_the_model_of_a_replica_is_unkno
     );
 }
 
+#[tokio::test]
+async fn a_release_of_the_fleet_keeps_the_correction_of_a_stopped_replica() {
+    for stale in ["good", "bad"] {
+        let deployment = Deployment::new(1, Sharing::Never)
+            .after(&["complete-rollout", "rollback"])
+            .await;
+        let stopped = deployment.start_unlisted("a", "bad").await;
+        deployment.publish(&stopped, "corrected").await;
+        drop(stopped);
+        let stale = deployment.start("b", stale).await;
+        stale.release(json!({ "all": true }), "corrected").await;
+    }
+}
+
+#[tokio::test]
+async fn a_release_of_the_fleet_takes_no_node_further_back_than_the_rollback() {
+    let deployment = Deployment::new(1, Sharing::Never);
+    let stopped = deployment.start_unlisted("a", "ancient").await;
+    deployment.publish(&stopped, "good").await;
+    stopped
+        .command("complete-rollout", json!({ "all": true }))
+        .await;
+    drop(stopped);
+    let deployment = deployment.after(&["complete-rollout", "rollback"]).await;
+
+    let stale = deployment.start("b", "ancient").await;
+    let refusal = stale.command("release", json!({ "all": true })).await;
+    assert!(
+        refusal.to_string().contains("a stopped one may"),
+        "{refusal}"
+    );
+    assert!(stale.cache.steering().fleet_status().rollback.is_some());
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_release_of_many_reverted_groups_writes_each_record_once() {
     let groups = portolan_cases::count(1000);

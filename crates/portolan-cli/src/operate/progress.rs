@@ -121,10 +121,12 @@ impl Watch<'_> {
             lines.table(["NAME", "STATE", "REASON"], rows);
             lines.notes(&progress.notes, now);
             lines.gap();
-            match counted(progress) {
-                Some(counted) if exit == Exit::Good => lines.add(format!("{verdict} {counted}")),
-                _ => lines.add(verdict),
+            if exit == Exit::Good
+                && let Some(counted) = counted(progress)
+            {
+                lines.add(counted);
             }
+            lines.add(verdict);
         });
         exit
     }
