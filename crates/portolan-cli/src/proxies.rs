@@ -120,8 +120,6 @@ impl Proxies {
         // `--external Cluster` means that the proxies have further clusters, and not that the files have none.
         self.reference_checks()
             .with_policy(FindingKind::ServedElsewhere, Policy::Ignore)
-            // After a restart, only the publish loop has the stored snapshot, which shows that a duplicate is new.
-            .with_domains_denied(&self.checks())
     }
 
     fn reference_checks(&self) -> Checks {

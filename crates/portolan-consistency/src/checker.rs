@@ -65,11 +65,11 @@ impl Checker {
     }
 
     /// Like [`check`](Self::check), for a server that replaces `served` by `next`. A duplicate domain from VHDS is an error only if
-    /// this change introduces it.
+    /// this change introduces it. Without `served`, each duplicate is a warning.
     #[doc(hidden)]
     pub fn check_change(&mut self, served: Option<&Snapshot>, next: &Snapshot) -> Report {
         let served = served.filter(|served| !served.is_empty());
-        self.check_against(served.map_or(Baseline::First, Baseline::Served), next)
+        self.check_against(served.map_or(Baseline::Unknown, Baseline::Served), next)
     }
 
     fn check_against(&mut self, baseline: Baseline<'_>, next: &Snapshot) -> Report {

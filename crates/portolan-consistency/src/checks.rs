@@ -44,8 +44,6 @@ pub struct Checks {
     policies: BTreeMap<FindingKind, Policy>,
     /// The policy for errors of the kinds without one of their own.
     errors: Policy,
-    /// The policy for a duplicate domain from VHDS, if there is no validator.
-    domains: Policy,
     ignored_fields: Vec<(FindingKind, String)>,
     pub(crate) external_types: BTreeSet<TypeUrl>,
     external: BTreeMap<TypeUrl, BTreeSet<String>>,
@@ -65,7 +63,6 @@ impl Checks {
             references: Arc::new(references),
             policies: BTreeMap::new(),
             errors: Policy::Warn,
-            domains: Policy::Ignore,
             ignored_fields: Vec::new(),
             external_types: BTreeSet::new(),
             external: BTreeMap::new(),
@@ -128,16 +125,6 @@ impl Checks {
     #[must_use]
     pub fn with_ignored_field(mut self, kind: FindingKind, field: impl Into<String>) -> Self {
         self.ignored_fields.push((kind, field.into()));
-        self
-    }
-
-    /// Denies a duplicate domain from VHDS without validating any field, unless the checks of the files ignore it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_domains_denied(mut self, of_files: &Self) -> Self {
-        if of_files.policy_for_domains() != Policy::Ignore {
-            self.domains = Policy::Deny;
-        }
         self
     }
 
@@ -230,7 +217,7 @@ impl Checks {
             let own = validator.policy(message, "", crate::schema::Rule::Structure);
             return own.unwrap_or_else(|| self.policy(FindingKind::Structure));
         }
-        self.domains
+        Policy::Ignore
     }
 
     /// Checks a whole snapshot. To check successive snapshots at the cost of their differences, use a [`Checker`].

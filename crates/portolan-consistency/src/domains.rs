@@ -30,8 +30,8 @@ const DOMAINS: u32 = 2;
 pub(crate) enum Baseline<'a> {
     /// The snapshot is checked by itself, and each duplicate is an error.
     None,
-    /// The first snapshot of a server. A denial would leave the proxies without any host, so each duplicate is a warning.
-    First,
+    /// A server has no earlier snapshot, or cannot hold a single host. A denial would affect all hosts, so each duplicate is a warning.
+    Unknown,
     /// The snapshot replaces this one, and only the duplicates that it introduces are errors.
     Served(&'a Snapshot),
 }
@@ -172,7 +172,7 @@ impl Claims {
     ) -> Vec<Finding> {
         let severity = match baseline {
             Baseline::None => Severity::Error,
-            Baseline::First => Severity::Warning,
+            Baseline::Unknown => Severity::Warning,
             Baseline::Served(served) => return self.findings_of_change(routes, domains, served),
         };
         let mut findings = Vec::new();

@@ -66,6 +66,8 @@ fn of_group(sides: [&ConfigFiles; 2], group: Option<&str>, options: &FileOptions
     remove_pairs(&mut known_errors, &mut errors, Finding::to_string);
     // An inserted route moves the errors of all later ones.
     remove_pairs(&mut known_errors, &mut errors, without_positions);
+    // An error names the first host with its domain, and the change may have removed that host.
+    remove_pairs(&mut known_errors, &mut errors, without_rival);
     let mut all = newly_missing(&known_missing, missing);
     for error in errors {
         let place = new.place(group, error.type_url(), error.name());
@@ -102,4 +104,12 @@ fn without_positions(error: &Finding) -> String {
         .split('[')
         .map(|part| part.trim_start_matches(|letter: char| letter.is_ascii_digit()));
     Vec::from_iter(parts).join("[")
+}
+
+/// The resource and the domain of a duplicate from VHDS, and the message of any other error.
+fn without_rival(error: &Finding) -> String {
+    match error.shared_domain() {
+        Some(domain) => format!("{:?} {domain:?}", error.name()),
+        None => error.to_string(),
+    }
 }

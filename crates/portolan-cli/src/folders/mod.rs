@@ -51,7 +51,7 @@ pub(crate) struct Folders {
 pub(crate) enum Purpose {
     /// The files are checked once, by themselves.
     Check,
-    /// The files are checked as a change of the served ones. Findings without an effect are left out.
+    /// The files are checked before they are served. Findings without an effect are left out.
     Serve,
 }
 
@@ -343,7 +343,8 @@ impl Group {
     fn check(&mut self, checker: Option<&mut Checker>, shared: Option<&Files>, purpose: Purpose) {
         let report = checker.map(|checker| match purpose {
             Purpose::Check => checker.check(&self.snapshot),
-            Purpose::Serve => checker.check_change(self.last_served.as_ref(), &self.snapshot),
+            // An error would stop all changes of the group, so a duplicate domain from VHDS stays a warning.
+            Purpose::Serve => checker.check_change(None, &self.snapshot),
         });
         let scopes = shared.into_iter().chain([&self.files]);
         let local = Local::of(scopes.flat_map(Files::contents));

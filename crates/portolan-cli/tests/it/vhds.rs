@@ -1,11 +1,13 @@
 //! Files with virtual hosts that share a domain.
 
 use std::fs;
+use std::time::Duration;
 
 use portolan::core::well_known::VIRTUAL_HOST;
 use portolan::prelude::build;
 use portolan_harness::{Delta, connect};
 use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
 
 use crate::folders::{directory, run};
 use crate::serve::Server;
@@ -18,6 +20,15 @@ async fn served_hosts(server: &Server) -> Vec<String> {
     let channel = connect(&server.address).await.unwrap();
     let client = Delta::open_as(channel, build::node("proxy", "edge"), &[VIRTUAL_HOST]).await;
     client.unwrap().accept_names().await
+}
+
+async fn wait_for_hosts(server: &Server, count: usize) {
+    let arrival = async {
+        while served_hosts(server).await.len() != count {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), arrival).await.unwrap();
 }
 
 #[tokio::test]
@@ -36,7 +47,7 @@ async fn a_shared_domain_fails_the_check_but_not_the_first_start() {
 }
 
 #[tokio::test]
-async fn a_second_claim_of_a_domain_is_denied_also_after_a_restart_with_a_store() {
+async fn a_second_claim_of_a_domain_stops_no_change_also_after_a_restart_with_a_store() {
     let files = directory(&[("edge/shop.yaml", &host("shop"))]);
     let state = TempDir::new().unwrap();
     let store = state.path().join("state.db");
@@ -45,12 +56,25 @@ async fn a_second_claim_of_a_domain_is_denied_also_after_a_restart_with_a_store(
     assert_eq!(served_hosts(&server).await, ["routes/shop"]);
 
     fs::write(files.path().join("edge/blog.yaml"), host("blog")).unwrap();
-    let error = server.program.expect("error[structure]");
-    assert!(error.contains("blog.yaml:3:"), "{error}");
-    assert_eq!(served_hosts(&server).await, ["routes/shop"]);
+    server.program.expect("warning[structure]");
+    wait_for_hosts(&server, 2).await;
 
     server.program.interrupt();
-    let mut server = start();
-    server.program.find("not published");
-    assert_eq!(served_hosts(&server).await, ["routes/shop"]);
+    fs::write(files.path().join("edge/cart.yaml"), host("cart")).unwrap();
+    wait_for_hosts(&start(), 3).await;
+}
+
+#[test]
+fn the_plan_that_removes_one_of_three_claims_adds_no_error() {
+    let files = directory(&[
+        ("old/edge/a.yaml", &host("a")),
+        ("old/edge/b.yaml", &host("b")),
+        ("old/edge/c.yaml", &host("c")),
+        ("new/edge/b.yaml", &host("b")),
+        ("new/edge/c.yaml", &host("c")),
+    ]);
+    let (code, text) = run(&files, "plan old new", "");
+    assert_ne!(code, 2, "{text}");
+    let (code, text) = run(&files, "plan new old", "");
+    assert_eq!(code, 2, "{text}");
 }

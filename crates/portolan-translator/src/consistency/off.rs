@@ -2,7 +2,7 @@ use std::convert::Infallible;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use portolan_core::References;
+use portolan_core::{References, Snapshot};
 
 use crate::past_denial::Selection;
 use crate::tracked::Objection;
@@ -22,7 +22,12 @@ impl<G> Default for Consistency<G> {
 }
 
 impl<G> Consistency<G> {
-    pub(crate) fn check(&self, _: &Proposal<'_, G>, _: &mut Findings) -> Result<(), GateError> {
+    pub(crate) fn check(
+        &self,
+        _: &Proposal<'_, G>,
+        _: Option<&Snapshot>,
+        _: &mut Findings,
+    ) -> Result<(), GateError> {
         Ok(())
     }
 

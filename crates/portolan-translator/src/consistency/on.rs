@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use portolan_consistency::{Checker, Checks, Finding, FindingKind, Policy, Report, Severity};
 use portolan_core::internal::lock;
-use portolan_core::{GroupKey, References};
+use portolan_core::{GroupKey, References, Snapshot};
 
 use crate::past_denial::Selection;
 use crate::status::first_reasons;
@@ -60,10 +60,11 @@ impl<G> Consistency<G> {
 
 impl<G: GroupKey> Consistency<G> {
     /// Checks with the group's own checker. The map does not contain the checker meanwhile, so that other groups do not
-    /// wait for the lock.
+    /// wait for the lock. A duplicate domain from VHDS is an error only if `domain_owners` shows that it is new.
     pub(crate) fn check(
         &self,
         proposal: &Proposal<'_, G>,
+        domain_owners: Option<&Snapshot>,
         findings: &mut Findings,
     ) -> Result<(), GateError> {
         let Some(checks) = &self.checks else {
@@ -71,7 +72,7 @@ impl<G: GroupKey> Consistency<G> {
         };
         let held = self.checkers().remove(proposal.group());
         let mut checker = held.unwrap_or_else(|| Checker::new(Arc::clone(checks)));
-        let report = checker.check_change(proposal.previous(), proposal.next());
+        let report = checker.check_change(domain_owners, proposal.next());
         let report = findings.insert(Arc::new(report));
         self.checkers().insert(proposal.group().clone(), checker);
         if report.is_denied() {
@@ -155,7 +156,7 @@ impl Inconsistent {
 
 #[cfg(test)]
 mod tests {
-    use portolan_core::{NoReferences, Snapshot};
+    use portolan_core::NoReferences;
 
     use super::*;
 
@@ -164,7 +165,7 @@ mod tests {
         let consistency = Consistency::of(Checks::new(NoReferences::default()));
         let nothing = Snapshot::empty();
         let proposal = Proposal::new(&1_u8, None, &nothing);
-        assert!(consistency.check(&proposal, &mut None).is_ok());
+        assert!(consistency.check(&proposal, None, &mut None).is_ok());
         assert_eq!(consistency.checkers().len(), 1);
         consistency.forget(&1);
         assert!(consistency.checkers().is_empty());

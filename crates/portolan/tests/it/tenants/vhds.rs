@@ -155,3 +155,39 @@ async fn a_duplicate_from_vhds_in_the_first_snapshot_stops_no_edit() {
     assert_eq!(gateway.owners("cart"), ["b"]);
     assert_eq!(gateway.errors(), [""; 0]);
 }
+
+/// Gives each host of the model the same domain.
+struct Untracked;
+
+impl Translator<Vec<&'static str>, String> for Untracked {
+    type Error = BoxError;
+
+    fn translate(
+        &self,
+        hosts: &Vec<&'static str>,
+        _: &String,
+        out: &mut SnapshotBuilder,
+    ) -> Result<(), BoxError> {
+        for &name in hosts {
+            out.insert(build::vhds_host(
+                "r",
+                build::virtual_host(name, ["shop"], []),
+            ))?;
+        }
+        out.add(&build::vhds_route_configuration("r"))?
+            .add(&build::http_listener("http", "127.0.0.1:80".parse()?, "r"))?;
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_tracking_a_newcomer_does_not_stop_its_group() {
+    let builder = ControlPlane::builder(NodeCluster::default(), Untracked);
+    let plane = builder.with_all_checks(RegexLimit::RAISED).start();
+    let group = "edge".to_owned();
+    plane.publisher().serve_group(&group);
+    plane.publish(vec!["owner"]).await.unwrap();
+    plane.publish(vec!["owner", "newcomer"]).await.unwrap();
+    let snapshot = plane.snapshots().get(&group).unwrap();
+    assert_eq!(snapshot.set(&well_known::VIRTUAL_HOST).unwrap().len(), 2);
+}
