@@ -34,7 +34,6 @@ use self::deletions::Confirm;
 use self::log::Log;
 use self::plan::Plan;
 use self::request::{Arguments, Command, Signature};
-use self::resumed::Resumed;
 use crate::Token;
 use crate::api::{CommandReport, CommandsJson};
 use crate::fleet::Fleet;
@@ -147,15 +146,10 @@ impl Desk {
         (log.with_state(Arc::clone(&desk)), commands.with_state(desk))
     }
 
-    fn plan(
-        &self,
-        command: Command,
-        arguments: &Arguments,
-        resumed: &Resumed,
-    ) -> Result<Plan, Problem> {
+    fn plan(&self, command: Command, arguments: &Arguments) -> Result<Plan, Problem> {
         match command {
             Command::Rollback => self.plan_rollback(arguments),
-            Command::Release => self.plan_release(arguments, resumed),
+            Command::Release => self.plan_release(arguments),
             Command::CancelRollout | Command::CompleteRollout => {
                 self.plan_end_of_rollout(command, arguments)
             }
@@ -179,13 +173,7 @@ impl Desk {
         } else {
             None
         };
-        let resumed = match command {
-            Command::Release => self.survey_release(&arguments).await?,
-            _ => Resumed::default(),
-        };
-        let mut plan = blocking
-            .run(move || self.plan(command, &arguments, &resumed))
-            .await?;
+        let mut plan = blocking.run(move || self.plan(command, &arguments)).await?;
         plan.report.warnings.extend(unread);
         plan.check(expected.as_deref())?;
         plan.finish(signature).await

@@ -27,11 +27,9 @@ const RELEASED: [HoldCause; 5] = [
 ];
 
 impl Desk {
-    pub(super) fn plan_release(
-        &self,
-        arguments: &Arguments,
-        resumed: &Resumed,
-    ) -> Result<Plan, Problem> {
+    pub(super) fn plan_release(&self, arguments: &Arguments) -> Result<Plan, Problem> {
+        let steering = self.steering()?;
+        let resumed = &Resumed::by_release(&steering, arguments.group.as_deref());
         let summary = format!("Release {}", arguments.describe_target());
         let (mut plan, statuses) = self.plan_each(Command::Release, arguments, summary, resumed)?;
         plan.report.expect = fingerprint(statuses.iter().map(|status| resumed.model_for(status)));
@@ -43,7 +41,6 @@ impl Desk {
             );
             plan.report.warnings.push(warning);
         }
-        let steering = self.steering()?;
         let lagging = statuses
             .iter()
             .filter_map(|status| resumed.warning(&steering, status));
@@ -381,9 +378,8 @@ async fn give_all(
     is_for_all: bool,
     resumed: &Resumed,
 ) -> Result<bool, Problem> {
-    let has_reverted = resumed.release_reverted(&steering).await?;
     let of_fleet = match command {
-        Command::Release if is_for_all => steering.resume_fleet().await,
+        Command::Release if is_for_all => steering.release_fleet().await,
         Command::ReleaseQuarantine if is_for_all => steering.release_fleet_quarantine().await,
         _ => Err(SteeringError::NothingToRelease),
     };
@@ -400,9 +396,8 @@ async fn give_all(
         give(steering, command, name)
     });
     let results: Vec<_> = commands.buffer_unordered(MAX_PARALLEL).collect().await;
-    let has_effect = has_reverted
-        || of_fleet.is_ok()
-        || results.iter().any(|(_, result)| matches!(result, Ok(true)));
+    let has_effect =
+        of_fleet.is_ok() || results.iter().any(|(_, result)| matches!(result, Ok(true)));
     let results = results
         .into_iter()
         .map(|(name, result)| (name, result.map(drop).map_err(problem)));

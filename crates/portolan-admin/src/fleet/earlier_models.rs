@@ -12,7 +12,7 @@ use crate::api::ProblemJson;
 use crate::diagnoses::{Diagnosis, DiagnosisKind};
 
 const DIFFER: &str = "Replicas have different models";
-const AGREE: &str = "All replicas have an earlier model";
+const AGREE: &str = "All running replicas have an earlier model";
 const RELEASE: &str = "If you have reverted the source, run `portolan release` for the group: a revert by replicas with empty stores starts no rollout. Otherwise bring the sources up to date.";
 
 /// Adds a hash of all groups and their models to the problem of this replica, which only lists the first ones.

@@ -12,12 +12,12 @@ use portolan_core::{Snapshot, SnapshotWriter as _};
 use portolan_resources::{AddTyped as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{
-    ConfigId, DecisionStore as _, GroupStatus, MemoryStore, Revision, RolloutPlan, Sharing,
-    SteeredCache, Steering, Step,
+    ConfigId, GroupStatus, MemoryStore, Revision, RolloutPlan, Sharing, SteeredCache, Steering,
+    Step,
 };
 use portolan_types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use serde_json::{Value, json};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use crate::bed::{Bed, json};
@@ -150,10 +150,6 @@ impl Deployment {
         self.sync(&pod).await;
         self
     }
-
-    async fn writes(&self) -> u64 {
-        self.store.list("none").await.unwrap().0
-    }
 }
 
 impl Pod {
@@ -205,22 +201,23 @@ fn rollouts_of_bad(status: &GroupStatus) -> usize {
 }
 
 #[tokio::test]
-async fn a_release_sends_the_revert_if_no_replica_has_the_recorded_model() {
-    for (commands, target, others) in [
-        (
-            &["complete-rollout", "rollback"][..],
-            json!({ "all": true }),
-            1,
-        ),
-        (&["complete-rollout", "rollback"], json!({ "all": true }), 0),
-        (&["cancel-rollout"], json!({ "all": true }), 1),
-    ] {
-        let deployment = Deployment::new(2, Sharing::AllGroups).after(commands).await;
+async fn the_release_of_a_reverted_group_keeps_the_release_of_the_fleet_from_repeating_the_change()
+{
+    for sharing in [Sharing::Never, Sharing::AllGroups] {
+        let deployment = Deployment::new(1, sharing)
+            .after(&["complete-rollout", "rollback"])
+            .await;
         let pod = deployment.start("a", "good").await;
-        for _ in 0..others {
-            deployment.start("b", "good").await;
-        }
-        pod.release(target, "good").await;
+        let preview = pod
+            .command("release", json!({ "all": true, "dry_run": true }))
+            .await;
+        assert_eq!(preview["expect"], id("bad").to_string(), "{preview}");
+        let warnings = preview["warnings"].to_string();
+        assert!(warnings.contains("for that group first"), "{warnings}");
+
+        pod.release(json!({ "group": "edge /0" }), "good").await;
+        let report = pod.command("release", json!({ "all": true })).await;
+        assert_eq!(report["done"], true, "{report}");
         for status in pod.cache.steering().statuses() {
             assert_eq!(rollouts_of_bad(&status), 1, "{status:?}");
         }
@@ -241,85 +238,23 @@ async fn a_release_of_the_fleet_on_a_stale_replica_previews_and_sends_the_record
 }
 
 #[tokio::test]
-async fn a_release_of_the_fleet_is_refused_while_the_model_of_a_replica_is_unknown() {
-    let deployment = Deployment::new(1, Sharing::Never)
-        .after(&["rollback"])
-        .await;
-    let pod = deployment.start_unlisted("a", "good").await;
-    let closed = TcpSocket::new_v4().unwrap();
-    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    for reason in ["no list of the replicas", "replica b"] {
-        let refusal = pod
-            .command("release", json!({ "all": true }))
-            .await
-            .to_string();
-        assert!(
-            refusal.contains(reason) && refusal.contains("`portolan release`"),
-            "{refusal}"
-        );
-        assert!(pod.cache.steering().fleet_status().rollback.is_some());
-        deployment.list("b", closed.local_addr().unwrap());
-    }
-    pod.release(json!({ "group": "edge /0" }), "good").await;
-    assert_eq!(
-        pod.command("release", json!({ "all": true })).await["done"],
-        true
-    );
-}
-
-#[tokio::test]
-async fn a_release_of_the_fleet_keeps_the_correction_of_a_stopped_replica() {
-    for stale in ["good", "bad"] {
+async fn a_release_of_the_fleet_sends_the_model_of_a_stopped_replica() {
+    for (stale, newest) in [("good", "bad"), ("good", "corrected"), ("bad", "corrected")] {
         let deployment = Deployment::new(1, Sharing::Never)
             .after(&["complete-rollout", "rollback"])
             .await;
         let stopped = deployment.start_unlisted("a", "bad").await;
-        deployment.publish(&stopped, "corrected").await;
+        deployment.publish(&stopped, newest).await;
         drop(stopped);
         let stale = deployment.start("b", stale).await;
-        stale.release(json!({ "all": true }), "corrected").await;
+        stale.release(json!({ "all": true }), newest).await;
     }
-}
-
-#[tokio::test]
-async fn a_release_of_the_fleet_takes_no_node_further_back_than_the_rollback() {
-    let deployment = Deployment::new(1, Sharing::Never);
-    let stopped = deployment.start_unlisted("a", "ancient").await;
-    deployment.publish(&stopped, "good").await;
-    stopped
-        .command("complete-rollout", json!({ "all": true }))
-        .await;
-    drop(stopped);
-    let deployment = deployment.after(&["complete-rollout", "rollback"]).await;
-
-    let stale = deployment.start("b", "ancient").await;
-    let refusal = stale.command("release", json!({ "all": true })).await;
-    assert!(
-        refusal.to_string().contains("a stopped one may"),
-        "{refusal}"
-    );
-    assert!(stale.cache.steering().fleet_status().rollback.is_some());
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_release_of_many_reverted_groups_writes_each_record_once() {
-    let groups = portolan_cases::count(1000);
-    let deployment = Deployment::new(groups as usize, Sharing::Never)
-        .after(&["rollback"])
-        .await;
-    let pod = deployment.start("a", "good").await;
-    let records = deployment.store.list("decisions/").await.unwrap().1.len() as u64;
-    let before = deployment.writes().await;
-    pod.release(json!({ "all": true }), "good").await;
-    deployment.sync(&pod).await;
-    assert_eq!(records, u64::from(groups));
-    assert_eq!(deployment.writes().await - before, records + 1);
 }
 
 #[tokio::test]
 async fn the_status_only_says_that_replicas_differ_if_they_do() {
     for (other, title) in [
-        ("good", "All replicas have an earlier model"),
+        ("good", "All running replicas have an earlier model"),
         ("bad", "Replicas have different models"),
     ] {
         let deployment = Deployment::new(2, Sharing::Never)

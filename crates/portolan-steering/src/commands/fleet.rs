@@ -66,6 +66,32 @@ impl Steering {
             .ok_or(SteeringError::Overruled)
     }
 
+    /// Ends the rollback of all groups, and repeats the shared rollouts that failed. The nodes get the model **even if it was rolled
+    /// back**, in steps if there is a plan. A group that had its own rollback until it is released stays rolled back.
+    ///
+    /// With replicas, each group gets the newest model that any of them has recorded. If replicas with empty disks have brought a revert,
+    /// [release](Self::release) each reverted group first.
+    ///
+    /// It also discards the stored decisions of the fleet if they cannot be read.
+    ///
+    /// # Errors
+    /// There is nothing to release, or the store failed.
+    pub async fn release_fleet(&self) -> Result<(), SteeringError> {
+        let fleet = &self.groups.fleet;
+        self.read_fleet().await;
+        let state = fleet.state();
+        let release = state
+            .rollback
+            .iter()
+            .map(|order| FleetChange::Release(order.id));
+        let retries = state.failed().map(|cohort| FleetChange::Retry(cohort.id));
+        let changes: Vec<_> = retries.chain(release).collect();
+        if changes.is_empty() && fleet.outage().is_none() {
+            return Err(SteeringError::NothingToRelease);
+        }
+        self.command_fleet(changes, Unreadable::IsDiscarded).await
+    }
+
     /// Sends the resources again that a quorum across groups has quarantined, in all groups and on all replicas.
     ///
     /// # Errors
@@ -198,7 +224,7 @@ impl Steering {
     }
 
     /// Reads the changes of other replicas. If the store fails, the command reports it.
-    pub(super) async fn read_fleet(&self) {
+    async fn read_fleet(&self) {
         if self.groups.fleet.outage().is_none() {
             let groups = Arc::clone(&self.groups);
             let reading = async move {
@@ -212,7 +238,7 @@ impl Steering {
         }
     }
 
-    pub(super) async fn command_fleet(
+    async fn command_fleet(
         &self,
         changes: Vec<FleetChange>,
         unreadable: Unreadable,

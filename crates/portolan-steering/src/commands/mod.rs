@@ -562,10 +562,4 @@ pub enum SteeringError {
     /// The command of an operator was meant for this configuration, but the group has a newer one. Nothing changed.
     #[error("a newer configuration has replaced {0}")]
     Outdated(ConfigId),
-    /// The release of the fleet would send a rolled-back model that this replica does not have, and that all sources may have reverted.
-    /// Nothing changed.
-    #[error(
-        "group {0:?} would get the model that was rolled back, and this replica has another one; release that group first, or release the fleet on a replica with the rolled-back model"
-    )]
-    OtherModel(String),
 }

@@ -1,15 +1,11 @@
-//! The releases of a group and of the fleet, and the models that they send.
+//! The release of a group, and the models that releases send.
 //!
 //! The release of a group sends the model of this replica. The release of the fleet or of a failed cohort is one decision for many groups,
 //! and each group then *resumes* with the model of its record, because the replica that follows first may lag.
-//!
-//! After a revert by replicas with empty disks, no replica has the model of the record. The store does not show that, so the admin service
-//! reads the models of the other replicas. It releases each such group by itself, before the decision that would resume the group.
 
 use super::{Steering, SteeringError};
 use crate::configuration::ConfigId;
 use crate::decisions::DecisionChange;
-use crate::fleet::{FleetChange, Unreadable};
 use crate::group::Group;
 
 /// A group that would resume with another model than that of this replica.
@@ -22,39 +18,12 @@ pub struct Resumption {
     pub model: ConfigId,
     /// Whether that model was rolled back.
     pub is_denied: bool,
-    /// The model of this replica, unless it is from the disk.
-    pub own_model: Option<ConfigId>,
     /// The failed cohort that holds the group.
     pub cohort: Option<ConfigId>,
 }
 
 impl Steering {
-    /// Ends the rollback of all groups, and repeats the shared rollouts that failed. The nodes get the model **even if it was rolled
-    /// back**, in steps if there is a plan. A group that had its own rollback until it is released stays rolled back.
-    ///
-    /// It also discards the stored decisions of the fleet if they cannot be read.
-    ///
-    /// # Errors
-    /// There is nothing to release, or the store failed. Or a group would get a rolled-back model, and this replica has
-    /// [another one](SteeringError::OtherModel).
-    pub async fn release_fleet(&self) -> Result<(), SteeringError> {
-        self.read_fleet().await;
-        for resumption in self.resumptions() {
-            if resumption.is_denied && resumption.own_model.is_some() {
-                return Err(SteeringError::OtherModel(resumption.group));
-            }
-        }
-        self.decide_release_of_fleet().await
-    }
-
-    /// Like [`release_fleet`](Self::release_fleet), for a caller that has checked the [`resumptions`](Self::resumptions).
-    #[doc(hidden)]
-    pub async fn resume_fleet(&self) -> Result<(), SteeringError> {
-        self.read_fleet().await;
-        self.decide_release_of_fleet().await
-    }
-
-    /// Sorted by group.
+    /// For the preview of a release. Sorted by group.
     #[doc(hidden)]
     #[must_use]
     pub fn resumptions(&self) -> Vec<Resumption> {
@@ -62,24 +31,6 @@ impl Steering {
         drivers
             .filter_map(|driver| resumption(&driver.name, &driver.group()))
             .collect()
-    }
-
-    /// Releases a group with the model of this replica, and leaves its cohort alone. Fails if either model has changed.
-    #[doc(hidden)]
-    pub async fn release_instead_of(&self, checked: &Resumption) -> Result<(), SteeringError> {
-        self.command(&checked.group, |group, model| {
-            let previewed = checked.own_model.unwrap_or(checked.model);
-            self.expecting(previewed)
-                .check_expected(group, Some(model.id))?;
-            if group
-                .model_of_other_replicas()
-                .is_some_and(|other| other != checked.model)
-            {
-                return Err(SteeringError::Outdated(checked.model));
-            }
-            Ok(vec![DecisionChange::Release(model)])
-        })
-        .await
     }
 
     /// Returns whether there was anything to release.
@@ -115,21 +66,6 @@ impl Steering {
         }
         Ok(has_effect)
     }
-
-    async fn decide_release_of_fleet(&self) -> Result<(), SteeringError> {
-        let fleet = &self.groups.fleet;
-        let state = fleet.state();
-        let release = state
-            .rollback
-            .iter()
-            .map(|order| FleetChange::Release(order.id));
-        let retries = state.failed().map(|cohort| FleetChange::Retry(cohort.id));
-        let changes: Vec<_> = retries.chain(release).collect();
-        if changes.is_empty() && fleet.outage().is_none() {
-            return Err(SteeringError::NothingToRelease);
-        }
-        self.command_fleet(changes, Unreadable::IsDiscarded).await
-    }
 }
 
 fn resumption(name: &str, group: &Group) -> Option<Resumption> {
@@ -146,7 +82,6 @@ fn resumption(name: &str, group: &Group) -> Option<Resumption> {
         group: name.to_owned(),
         model,
         is_denied: decisions.denied.contains(&model),
-        own_model: group.is_live().then_some(group.target()?.id),
         cohort,
     })
 }

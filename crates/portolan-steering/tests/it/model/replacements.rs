@@ -2,7 +2,7 @@
 //! endpoints move before that cluster is removed.
 //!
 //! - Each route has a cluster with endpoints.
-//! - The release of the fleet sends no version that the source has reverted, and all nodes end with the source.
+//! - The release of the group and then of the fleet sends no version that the source has reverted, and all nodes end with the source.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -125,12 +125,10 @@ impl World {
         self.replace_all().await;
 
         let steering = self.steering();
-        let result = steering.release_fleet().await;
-        self.log.push(format!("release of the fleet: {result:?}"));
-        if result.is_err() {
-            steering.release(GROUP).await.unwrap();
-            steering.release_fleet().await.unwrap();
-        }
+        self.log
+            .push("release of the group and the fleet".to_owned());
+        steering.release(GROUP).await.unwrap();
+        steering.release_fleet().await.unwrap();
         self.expect_source().await;
     }
 

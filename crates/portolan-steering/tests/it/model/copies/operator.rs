@@ -101,11 +101,7 @@ impl World {
         self.judge.permit(version);
         self.pass(2).await;
         self.expect_everywhere(version, "a rollback to a time has the wrong target");
-        match steering.release_fleet().await {
-            // The operator knows that this replica only lags.
-            Err(SteeringError::OtherModel(_)) => steering.resume_fleet().await.unwrap(),
-            result => result.unwrap(),
-        }
+        steering.release_fleet().await.unwrap();
         self.is_rolled_back = Some(false);
     }
 
