@@ -1,4 +1,4 @@
-//! Measures a control plane while all of its clients connect at once. `docs/benchmarks.md` has its results.
+//! Measures a control plane while all of its clients connect at once. `docs/benchmarks.md` has its command.
 
 mod bystander;
 mod row;
