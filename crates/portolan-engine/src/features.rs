@@ -73,6 +73,11 @@ impl ClientFeatures {
         self.is_envoy
     }
 
+    /// Whether the client subscribes to a cluster by name only when a request needs it. gRPC names all of its clusters.
+    pub(crate) const fn names_clusters_on_demand(self) -> bool {
+        self.is_envoy
+    }
+
     /// Whether the client is known to send the error of one response with the nonce and the version of a later one.
     pub(crate) const fn sends_late_nacks(self) -> bool {
         self.is_envoy

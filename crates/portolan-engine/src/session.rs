@@ -2,7 +2,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Publication, Selection, Snapshot, View};
+use portolan_core::{Name, Publication, Selection, Snapshot, TypeUrl, View};
 
 use crate::client::{
     Client, ExpectedReports, FEW_CLAIMS, Fit, ReplyReason, SentConfirmation, TypeState,
@@ -415,6 +415,24 @@ impl Session {
     #[must_use]
     pub fn holdings(&self, view: &dyn View) -> Vec<Holdings> {
         self.client.holdings(view)
+    }
+
+    /// The time of the oldest subscription that [`take_unknown_names`](Self::take_unknown_names) may return.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn oldest_unknown_name(&self) -> Option<Duration> {
+        self.client.unknown_names.oldest()
+    }
+
+    /// Takes a few names of one type that the client subscribed to until this time, and that have not existed since.
+    #[doc(hidden)]
+    pub fn take_unknown_names(
+        &mut self,
+        subscribed_until: Duration,
+    ) -> Option<(TypeUrl, Vec<Name>)> {
+        let client = &mut self.client;
+        client.unknown_names.forget_unsubscribed(&client.types);
+        client.unknown_names.take(subscribed_until)
     }
 
     /// Whether a change waits until the client has read an earlier response.

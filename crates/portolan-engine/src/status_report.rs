@@ -19,6 +19,9 @@ pub struct Holdings {
     pub latest_version: Option<Version>,
     /// The resources, sorted by name.
     pub resources: Vec<HeldResource>,
+    /// The subscribed names that neither the client nor the newest publication has, except for resources on request.
+    #[doc(hidden)]
+    pub unpublished: Vec<Name>,
 }
 
 /// A resource that a client subscribes to.
@@ -55,12 +58,25 @@ impl Client {
             let newest = snapshot.and_then(|snapshot| snapshot.set(state.url()));
             let former = view.history(state.url());
             let sets: Vec<_> = newest.into_iter().chain(&former).collect();
+            let resources = state.held_resources(&sets);
+            let mut unpublished = Vec::new();
+            if let Some(snapshot) = snapshot
+                && !state.is_on_request(self.stream.features)
+            {
+                for held in &resources {
+                    let is_missing = held.state == HoldingState::Missing;
+                    if is_missing && state.is_unpublished(&held.name, snapshot) {
+                        unpublished.push(held.name.clone());
+                    }
+                }
+            }
             Holdings {
                 type_url: state.url().clone(),
                 wildcard: state.subscription.is_wildcard(),
                 latest_version: snapshot
                     .map(|snapshot| version::of(state.url(), &state.subscription, snapshot)),
-                resources: state.held_resources(&sets),
+                resources,
+                unpublished,
             }
         };
         self.types.iter().map(of_type).collect()

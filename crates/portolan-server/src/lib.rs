@@ -161,7 +161,7 @@ pub use crate::observe::{
     TypeStatus,
 };
 #[doc(hidden)]
-pub use crate::observe::{ExtensionCohort, ExtensionTypes, NodeSummaries};
+pub use crate::observe::{ExtensionCohort, ExtensionTypes, NodeSummaries, StreamInspection};
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;
 pub use crate::server::XdsServer;

@@ -4,12 +4,14 @@ use std::hash::Hash;
 use std::sync::Mutex;
 
 use portolan_core::internal::lock;
-use portolan_core::{LogLimit, Peer};
+use portolan_core::well_known::LISTENER;
+use portolan_core::{LogLimit, Name, Peer, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
 
 use crate::CloseReason;
 use crate::grpc_status::Rejection;
+use crate::text::{Few, MAX_LOGGED, cut};
 
 /// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as
 /// often as they want.
@@ -24,6 +26,9 @@ pub(crate) struct Limited {
 pub(crate) struct ClientLog {
     connected: Limited,
     denied: Limited,
+    no_snapshot: Limited,
+    unknown_names: Limited,
+    unknown_service: Limited,
     events: [Limited; EVENT_KINDS],
 }
 
@@ -84,6 +89,46 @@ impl ClientLog {
             _ => return line(0),
         };
         self.events[kind].write((node, type_url.as_str(), detail), line);
+    }
+
+    /// A stream has waited long for its first publication. All nodes of a group share one line.
+    pub(crate) fn no_snapshot(&self, group: Option<&str>) {
+        let group = cut(group.unwrap_or_default(), MAX_LOGGED);
+        let remedy = "correct node.id or node.cluster in the client's bootstrap, or publish a snapshot for this group; if the source or a check has failed, an earlier line has the error";
+        self.no_snapshot.write(group, |suppressed| {
+            tracing::warn!(
+                group,
+                remedy,
+                suppressed,
+                "node gets nothing, because its group has no snapshot for it"
+            );
+        });
+    }
+
+    /// A client has waited long for names that do not exist. All nodes with these names share one line.
+    pub(crate) fn unknown_names(&self, group: Option<&str>, type_url: &TypeUrl, names: &[Name]) {
+        let group = cut(group.unwrap_or_default(), MAX_LOGGED);
+        let remedy = if *type_url == LISTENER {
+            "the target of a gRPC client must be the exact name of a listener of its group, including any port"
+        } else {
+            "publish these resources for the group, or correct the names in the resource or bootstrap that refers to them"
+        };
+        let type_url = type_url.as_str();
+        self.unknown_names.write((type_url, names), |suppressed| {
+            tracing::warn!(group, type_url, names = ?Few(names), remedy, suppressed, "client requests names that do not exist");
+        });
+    }
+
+    /// A client has called a service of Envoy's API that the routes do not have.
+    pub(crate) fn unknown_service(&self, service: &str, remedy: &str) {
+        self.unknown_service.write(service, |suppressed| {
+            tracing::warn!(
+                service,
+                remedy,
+                suppressed,
+                "client calls an unknown service"
+            );
+        });
     }
 
     /// The server did not accept a call.

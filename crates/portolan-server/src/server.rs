@@ -116,6 +116,8 @@ impl XdsServer {
 
     /// The ADS service and the services for single types. Pass them to
     /// [`Server::add_routes`](tonic::transport::server::Server::add_routes).
+    ///
+    /// A call of another service gets `UNIMPLEMENTED` with the name of that service, unless you set a fallback of your own.
     #[must_use]
     pub fn routes(&self) -> Routes {
         service::all(&self.0)

@@ -9,6 +9,7 @@
 //! | ACKs that prove nothing | `false_acks`, `remembered_nack`; across servers: `nack_marks` |
 //! | the versions that a reconnecting client is trusted with | `reconnect`, `expected_reports` |
 //! | the resources that it keeps during lookups | `undecided` |
+//! | the names that it has probably misspelled | `unknown_names` |
 
 mod config_source_resends;
 mod confirmations;
@@ -34,6 +35,7 @@ mod suspects;
 mod ttl;
 mod type_state;
 mod undecided;
+mod unknown_names;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -60,6 +62,7 @@ pub(crate) use self::response_names::ResponseNames;
 pub(crate) use self::substitutes::NackCause;
 pub(crate) use self::ttl::Ttl;
 pub(crate) use self::type_state::TypeState;
+use self::unknown_names::UnknownNames;
 use crate::response::Encoding;
 use crate::transition::Clocks;
 use crate::{ClientFeatures, Event, ProtocolError, Scope, SessionConfig, Variant};
@@ -78,6 +81,7 @@ pub(crate) struct Client {
     pub(crate) unacked: Vec<UnackedResources>,
     /// The subscribed secrets that did not exist when they were last compared. The client can have unsubscribed since.
     pub(crate) absent_secrets: Box<[Name]>,
+    pub(crate) unknown_names: UnknownNames,
     pub(crate) events: VecDeque<Event>,
     /// Whether a response may be due that the current turn does not send.
     pub(crate) needs_turn: bool,
@@ -108,6 +112,7 @@ impl Client {
             config_source_resends: ConfigSourceResends::default(),
             unacked: Vec::new(),
             absent_secrets: Box::default(),
+            unknown_names: UnknownNames::default(),
             events: VecDeque::new(),
             needs_turn: false,
         }

@@ -28,7 +28,7 @@ pub use self::registry::{
     ResponseStatus, StatusRegistry, StepAside, StreamStatus, TransitionStatus, TypeStatus,
 };
 use self::registry::{Enrolment, Entry};
-pub use self::registry::{ExtensionCohort, ExtensionTypes};
+pub use self::registry::{ExtensionCohort, ExtensionTypes, StreamInspection};
 pub use self::start_status::StartStatus;
 pub use self::turn::{TurnInfo, TurnOutcome};
 #[cfg(feature = "metrics")]

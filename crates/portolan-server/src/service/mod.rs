@@ -23,6 +23,7 @@
 
 mod discovery;
 mod kind;
+mod unknown;
 mod xds;
 
 pub use self::discovery::DiscoveryService;

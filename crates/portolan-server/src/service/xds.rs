@@ -6,6 +6,7 @@ use portolan_core::{TypeUrl, well_known};
 
 use super::discovery::DiscoveryService;
 use super::kind::ServiceKind;
+use super::unknown::empty_routes;
 use crate::shared::Shared;
 
 macro_rules! kinds {
@@ -31,9 +32,8 @@ macro_rules! kinds {
 
         /// All xDS services.
         pub(crate) fn all(server: &Arc<Shared>) -> tonic::service::Routes {
-            let mut routes = tonic::service::Routes::builder();
-            $(routes.add_service(DiscoveryService::<$kind>::new(Arc::clone(server)));)*
-            routes.routes()
+            empty_routes(server)
+                $(.add_service(DiscoveryService::<$kind>::new(Arc::clone(server))))*
         }
     };
     (@type) => { None };

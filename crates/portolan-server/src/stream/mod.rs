@@ -10,6 +10,7 @@
 //! | `postponed_request` | the wait of a reconnecting client's request for the first publication |
 //! | `fetch` | the replacement of the main loop for unary calls |
 //! | `events` | passes protocol events to the log, the source and the observers |
+//! | `long_waits` | warns of a client that waits for a snapshot or a name that does not exist |
 //! | `open_streams` | closes streams from outside of their tasks |
 //! | `watched_view` | the view with its turns |
 //! | `ignored_fetches` | counts the responses that a polling client did not apply |
@@ -22,6 +23,7 @@ mod events;
 mod fetch;
 mod ignored_fetches;
 mod info;
+mod long_waits;
 mod nack_secrets;
 mod open_streams;
 mod opening;

@@ -49,6 +49,11 @@ impl WatchedView {
         self.noticed.get_or_insert(moment);
     }
 
+    /// Whether any turn has found a publication.
+    pub(super) fn has_had_publication(&self) -> bool {
+        self.previous.is_some()
+    }
+
     /// Returns the answers of the client if they have changed since the last call.
     pub(super) fn take_answers(&mut self) -> Option<Answers> {
         if !self.has_new_answers.take() {

@@ -13,7 +13,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use super::first_bytes::FirstBytes;
 use crate::limits::handshakes::{Handshake, Handshakes, Layers};
+use crate::log::Limited;
 
 /// The open connections of an [`Incoming`](super::Incoming).
 #[derive(Clone, Debug)]
@@ -26,6 +28,7 @@ struct Shared {
     /// A peer can have one connection for each local address.
     peers: DashMap<Option<SocketAddr>, Vec<Arc<Closer>>>,
     handshakes: Arc<Handshakes>,
+    wrong_protocols: Arc<Limited>,
 }
 
 /// Closes one connection from outside of its task.
@@ -99,7 +102,7 @@ impl Connections {
         Some(Connection {
             stream,
             handshake: Some(shared.handshakes.start(peer, handshake_timeout, layers)),
-            has_received: false,
+            first_bytes: FirstBytes::new(Some(Arc::clone(&shared.wrong_protocols)), peer),
             open: Open {
                 all: self.clone(),
                 peer,
@@ -138,7 +141,7 @@ pub struct Connection {
     stream: TcpStream,
     /// `None` after it was completed.
     handshake: Option<Handshake>,
-    has_received: bool,
+    pub(super) first_bytes: FirstBytes,
     open: Open,
 }
 
@@ -153,12 +156,6 @@ impl Connection {
     #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
     pub(super) fn peer(&self) -> Option<SocketAddr> {
         self.open.peer
-    }
-
-    /// Whether the client has sent anything.
-    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
-    pub(super) fn has_received(&self) -> bool {
-        self.has_received
     }
 
     /// Returns the TCP stream, unless the connection was closed. Closing it wakes the waiting task.
@@ -199,7 +196,7 @@ impl AsyncRead for Connection {
         let before = buf.filled().len();
         ready!(self.stream(cx)?.poll_read(cx, buf))?;
         let len = buf.filled().len() - before;
-        self.has_received |= len > 0;
+        self.first_bytes.note_read(&buf.filled()[before..]);
         self.handshake.take_if(|handshake| handshake.received(len));
         Poll::Ready(Ok(()))
     }
@@ -211,6 +208,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.first_bytes.note_write(&[IoSlice::new(buf)]);
         self.stream(cx)?.poll_write(cx, buf)
     }
 
@@ -219,6 +217,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.first_bytes.note_write(bufs);
         self.stream(cx)?.poll_write_vectored(cx, bufs)
     }
 

@@ -15,9 +15,12 @@
 // 4. `tls` is optional. Its handshakes are tasks of their own, so that a slow one delays no other connection.
 // 5. `gather` sees the plain HTTP/2 frames. It batches reads and writes, with the bytes that `lender` provides.
 // 6. `serve` passes the result to tonic.
+//
+// `first_bytes` watches layer 5 for a wrong protocol. On the user's own server, and during a TLS handshake, it watches layer 3.
 
 mod accept;
 mod connection;
+mod first_bytes;
 mod gather;
 mod incoming;
 mod lender;

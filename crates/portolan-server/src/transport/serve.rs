@@ -204,10 +204,10 @@ impl Serve {
             // tonic has no getter for `accept_http1`, so the user's settings may have it.
             let incoming = self.incoming.with_tls(tls);
             let incoming = incoming.with_http1(self.transport.is_some());
-            let incoming = Gathering::new(incoming, lenders);
+            let incoming = Gathering::new(incoming, lenders, |tls| tls.get_mut().0);
             return router.serve_with_incoming_shutdown(incoming, signal).await;
         }
-        let incoming = Gathering::new(self.incoming, lenders);
+        let incoming = Gathering::new(self.incoming, lenders, |socket| socket);
         router.serve_with_incoming_shutdown(incoming, signal).await
     }
 }

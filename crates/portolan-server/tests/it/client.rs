@@ -205,6 +205,12 @@ impl Client {
         assert!(matches!(end, Ok(Some(Err(_)))), "{end:?}");
     }
 
+    /// Reads all responses for this time, and answers none.
+    pub(crate) async fn discard_for(&mut self, time: Duration) {
+        let read_all = async { while self.body.frame().await.is_some() {} };
+        assert!(timeout(time, read_all).await.is_err(), "the stream ended");
+    }
+
     /// Asserts that the server sends nothing, although the client reads.
     pub(crate) async fn assert_quiet(&mut self) {
         self.pass(QUIET).await;

@@ -229,7 +229,21 @@ async fn reconnect_with_unknown_clusters() {
     client.response().await;
 }
 
+async fn wait_for_a_snapshot_and_a_name() {
+    let source = TestSource::default();
+    let xds = XdsServer::builder(Arc::new(source.clone())).build();
+    let mut request = clusters("n");
+    request.resource_names = vec!["b".into()];
+    request.type_url = ROUTE.as_str().into();
+    let mut client = Client::open(&xds, SOTW).await;
+    client.send(&request);
+    client.discard_for(Duration::from_secs(20)).await;
+    source.publish(&[("a", b"1")]);
+    client.discard_for(Duration::from_secs(20)).await;
+}
+
 async fn live() {
+    wait_for_a_snapshot_and_a_name().await;
     reconnect_with_unknown_clusters().await;
     open_stream_with_transitions().await;
     crate::unknown_past::cause_resend().await;

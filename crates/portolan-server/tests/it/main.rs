@@ -19,6 +19,7 @@ mod incomplete_requests;
 mod lifecycle;
 mod load_reports;
 mod logs;
+mod long_waits;
 mod loopback;
 #[cfg(feature = "metrics")]
 mod metrics;
@@ -47,4 +48,7 @@ mod turns;
 #[cfg(unix)]
 mod unix_socket;
 mod unknown_past;
+mod unknown_services;
+mod warnings;
 mod wildcard;
+mod wrong_protocols;

@@ -18,6 +18,8 @@ pub(crate) struct State {
     pub(crate) publication: Option<Publication>,
     pub(crate) error: Option<StreamError>,
     pub(crate) panics: bool,
+    pub(crate) group: Option<Arc<str>>,
+    pub(crate) looks_up: bool,
     /// The events that views received, in order.
     pub(crate) events: Vec<String>,
     /// The generations on which views settled, in order.
@@ -119,6 +121,14 @@ struct TestView {
 impl View for TestView {
     fn load(&self) -> Option<Publication> {
         self.source.state().publication.clone()
+    }
+
+    fn group(&self) -> Option<Arc<str>> {
+        self.source.state().group.clone()
+    }
+
+    fn looks_up(&self, _: &TypeUrl) -> bool {
+        self.source.state().looks_up
     }
 
     fn awaits_first_publication(&self) -> bool {

@@ -1,9 +1,8 @@
 //! Protocols, resumption, refused certificates and log lines of the server's own TLS.
 
-use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use portolan_harness::Authority;
 use portolan_server::XdsServer;
@@ -17,13 +16,10 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion};
-use tracing::field::Field;
-use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::layer::{Context, SubscriberExt};
-use tracing_subscriber::{Layer, registry};
 
 use crate::loopback::TOO_LONG;
 use crate::source::TestSource;
+use crate::warnings::Warnings;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
@@ -145,28 +141,9 @@ async fn a_uri_under_a_name_constraint_is_refused() {
     }
 }
 
-/// The fields of the warnings.
-#[derive(Clone, Default)]
-struct Warnings(Arc<Mutex<Vec<String>>>);
-
-impl<S: Subscriber> Layer<S> for Warnings {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if *event.metadata().level() == Level::WARN {
-            let mut line = String::new();
-            event.record(&mut |field: &Field, value: &dyn Debug| {
-                line += &format!("{field}={value:?} ")
-            });
-            self.0.lock().unwrap().push(line);
-        }
-    }
-}
-
 #[tokio::test]
 async fn a_failed_handshake_is_one_warning_with_the_peer_and_the_cause() {
-    let warnings = Warnings::default();
-    // With a single subscriber, `tracing` caches an event as disabled if the thread of another test logs it first.
-    let _second = tracing::Dispatch::new(registry());
-    let _guard = tracing::subscriber::set_default(registry().with(warnings.clone()));
+    let warnings = Warnings::record();
     let server = Server::start(|serve, _| serve);
     let mut expired = CertificateParams::default();
     expired.not_after = date_time_ymd(2000, 1, 1);
@@ -180,7 +157,7 @@ async fn a_failed_handshake_is_one_warning_with_the_peer_and_the_cause() {
     }
     let valid = server.client(&TLS13, "h2", &CertificateParams::default());
     server.exchange(&valid, PREFACE).await.unwrap();
-    let warnings = warnings.0.lock().unwrap();
+    let warnings = warnings.take();
     let [line] = &warnings[..] else {
         panic!("{warnings:?}");
     };

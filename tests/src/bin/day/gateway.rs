@@ -96,6 +96,19 @@ impl Gateway {
         Ok(gateway)
     }
 
+    /// The lines of the log that blame a client's bootstrap. All proxies of the day have a correct one.
+    pub(crate) fn false_warnings(&self) -> Result<Vec<String>, TestError> {
+        let events = [
+            "client uses the wrong protocol",
+            "client calls an unknown service",
+            "client requests names that do not exist",
+            "node gets nothing",
+        ];
+        let log = fs::read_to_string(self.directory.path().join("log"))?;
+        let is_false = |line: &&str| events.iter().any(|event| line.contains(event));
+        Ok(log.lines().filter(is_false).map(str::to_owned).collect())
+    }
+
     /// Kills the process, and starts another one with its files and ports.
     pub(crate) async fn restart(&mut self) -> Result<(), TestError> {
         if let Some(mut process) = self.process.take() {

@@ -282,6 +282,10 @@ impl World {
                 self.args.seed
             );
         }
+        let false_warnings = self.gateway.read().await.false_warnings()?;
+        for line in false_warnings {
+            failures += &format!("\nfalse warning: {line}");
+        }
         if failures.is_empty() {
             return Ok(());
         }

@@ -2,6 +2,7 @@ use std::mem;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use portolan_core::Snapshot;
 use portolan_core::internal::lock;
 use portolan_engine::Holdings;
 use tokio::sync::oneshot;
@@ -10,7 +11,19 @@ use tokio::sync::oneshot;
 const MAX_INSPECTIONS: usize = 16;
 
 /// Receives the resources that the client of a stream has.
-pub(crate) type Inspection = oneshot::Sender<Vec<Holdings>>;
+pub(crate) type Inspection = oneshot::Sender<StreamInspection>;
+
+/// The resources of a stream's client, beside those that it could request.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct StreamInspection {
+    /// The number of the stream.
+    pub stream: u64,
+    /// One entry for each requested type.
+    pub holdings: Vec<Holdings>,
+    /// The newest snapshot for the stream, if there is one.
+    pub published: Option<Snapshot>,
+}
 
 /// Work for the task of a stream besides the protocol.
 #[derive(Debug, Default)]

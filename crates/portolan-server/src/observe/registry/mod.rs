@@ -32,6 +32,7 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::answers::Answers;
 pub(crate) use self::commands::Commands;
+pub use self::commands::StreamInspection;
 pub use self::ended::EndedStream;
 use self::ended::EndedStreams;
 pub(super) use self::entry::Entry;
@@ -156,15 +157,24 @@ impl StatusRegistry {
     /// The resources that a node has, by the number of its stream: what the server sent, and what the node resumed with. Each
     /// stream answers between two responses. The result lacks streams that end in the meantime.
     pub async fn holdings(&self, node: &str) -> Vec<(u64, Vec<Holdings>)> {
+        let streams = self.inspect(node).await.into_iter();
+        streams
+            .map(|found| (found.stream, found.holdings))
+            .collect()
+    }
+
+    /// Like [`holdings`](Self::holdings), with the published resources.
+    #[doc(hidden)]
+    pub async fn inspect(&self, node: &str) -> Vec<StreamInspection> {
         let inspect = |slot: Arc<Slot>| {
-            let (inspection, holdings) = oneshot::channel();
+            let (inspection, answer) = oneshot::channel();
             slot.inspect(inspection);
-            (slot.info.id(), holdings)
+            answer
         };
-        let inspected: Vec<_> = self.index.of_node(node).into_iter().map(inspect).collect();
-        let mut found = Vec::with_capacity(inspected.len());
-        for (stream, holdings) in inspected {
-            found.extend(holdings.await.ok().map(|holdings| (stream, holdings)));
+        let answers: Vec<_> = self.index.of_node(node).into_iter().map(inspect).collect();
+        let mut found = Vec::with_capacity(answers.len());
+        for answer in answers {
+            found.extend(answer.await.ok());
         }
         found
     }

@@ -13,6 +13,7 @@
 mod with_hyper;
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -27,7 +28,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
-use super::{Lender, Lenders};
+use super::first_bytes::{FirstBytes, SETTINGS};
+use super::{Connection, Lender, Lenders};
 use crate::limits::frame_bursts::Bursts;
 use crate::peer::connection_of;
 
@@ -41,32 +43,46 @@ const MAX_SLICES: usize = 64;
 /// would each need a write of their own.
 const CORK: Duration = Duration::from_millis(2);
 
-/// The type of a server's first frame.
-const SETTINGS: u8 = 4;
-
 /// Accepts connections that read [`Bursts`] in batches. With lenders, they also gather their frames.
-pub(super) struct Gathering<I> {
+pub(super) struct Gathering<I, C> {
     incoming: I,
     lenders: Option<Lenders>,
+    /// Returns the lowest layer of a connection.
+    socket_of: fn(&mut C) -> &mut Connection,
 }
 
-impl<I> Gathering<I> {
-    pub(super) fn new(incoming: I, lenders: Option<Lenders>) -> Self {
-        Self { incoming, lenders }
+impl<I: Stream<Item = Result<C, Infallible>>, C> Gathering<I, C> {
+    pub(super) fn new(
+        incoming: I,
+        lenders: Option<Lenders>,
+        socket_of: fn(&mut C) -> &mut Connection,
+    ) -> Self {
+        Self {
+            incoming,
+            lenders,
+            socket_of,
+        }
     }
 }
 
-impl<I: Stream<Item = Result<C, E>> + Unpin, C, E> Stream for Gathering<I> {
-    type Item = Result<Gathered<C>, E>;
+impl<I: Stream<Item = Result<C, Infallible>> + Unpin, C> Stream for Gathering<I, C> {
+    type Item = Result<Gathered<C>, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let accepted = Pin::new(&mut self.incoming).poll_next(cx);
-        accepted.map_ok(|connection| Gathered::new(connection, self.lenders.clone()))
+        accepted.map_ok(|connection| {
+            let mut gathered = Gathered::new(connection, self.lenders.clone());
+            // The socket sees only encrypted bytes, and none of the queued frames of a connection that fails.
+            let socket = (self.socket_of)(&mut gathered.connection);
+            gathered.first_bytes = socket.first_bytes.hand_over();
+            gathered
+        })
     }
 }
 
 pub(super) struct Gathered<C> {
     connection: C,
+    first_bytes: FirstBytes,
     bursts: Bursts,
     lender: Lender,
     /// `None` if each write goes directly to the connection.
@@ -92,6 +108,7 @@ impl<C> Gathered<C> {
             is_new: lenders.is_some(),
             cork: None,
             connection,
+            first_bytes: FirstBytes::default(),
             bursts: Bursts::new(),
             lender: Lender::default(),
             lenders,
@@ -180,6 +197,7 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        this.first_bytes.note_write(slices);
         // A full queue must be written before it takes more. This is how h2 notices a client that reads slowly.
         // If tonic encrypts the bytes, they start with a TLS record. An alert would be lost in the queue.
         if std::mem::take(&mut this.is_new)
@@ -233,7 +251,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gathered<C> {
             let _ = self.flush_now(cx)?;
         }
         let this = self.get_mut();
-        this.bursts.poll_read(&mut this.connection, cx, out)
+        let before = out.filled().len();
+        ready!(this.bursts.poll_read(&mut this.connection, cx, out))?;
+        this.first_bytes.note_read(&out.filled()[before..]);
+        Poll::Ready(Ok(()))
     }
 }
 

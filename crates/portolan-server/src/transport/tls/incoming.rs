@@ -53,7 +53,7 @@ impl TlsIncoming {
         let peer = address.map(tracing::field::display);
         let error = LogLimit::cut(error);
         // TCP health checks connect and close all the time.
-        if !connection.has_received() {
+        if !connection.first_bytes.has_received() {
             return tracing::debug!(peer, error, "connection closed before its TLS handshake");
         }
         // The error for an expired certificate contains the current time.

@@ -1,0 +1,136 @@
+//! Subscribed names that are probably mistakes, such as `greeter:50051` for `greeter`. They affect no response.
+//!
+//! A name counts only if it has not existed since the client subscribed to it. A removed resource is no mistake: a draining
+//! listener keeps its subscriptions for minutes.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use portolan_core::well_known::{
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET, VIRTUAL_HOST,
+};
+use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
+
+use super::TypeState;
+use crate::ClientFeatures;
+
+/// A few examples are enough, and a client can invent any number of names.
+const MAX_NAMES: usize = 10;
+
+/// A client cannot work without these resources. A runtime layer is optional, and the user's own types may be.
+static REQUIRED_TYPES: [TypeUrl; 6] =
+    [CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET];
+
+/// The unknown names of a stream that the driver has not taken yet, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct UnknownNames(Vec<UnknownName>);
+
+#[derive(Debug)]
+struct UnknownName {
+    type_url: TypeUrl,
+    name: Name,
+    since: Duration,
+}
+
+impl UnknownNames {
+    /// Adds the new subscriptions of a type that `published` lacks. Their pending replies identify them, so the turn calls this
+    /// before it answers them from the set `permitted`.
+    pub(crate) fn note_subscriptions(
+        &mut self,
+        state: &TypeState,
+        features: ClientFeatures,
+        permitted: &ResourceSet,
+        published: &Snapshot,
+        now: Duration,
+    ) {
+        let replies = &state.replies;
+        // A reconnecting client repeats its earlier subscriptions, whose resources may have been removed.
+        let may_have_new_names = !replies.is_empty() && !replies.resumes();
+        if !may_have_new_names
+            || state.is_on_request(features)
+            || !REQUIRED_TYPES.contains(state.url())
+        {
+            return;
+        }
+        let candidates = if replies.is_initial() {
+            state.subscription.names().missing_in(permitted)
+        } else {
+            let names = replies.names().keys();
+            names
+                .filter(|name| replies.is_subscribed(name))
+                .cloned()
+                .collect()
+        };
+        for name in candidates {
+            if self.0.len() == MAX_NAMES {
+                return;
+            }
+            let is_same =
+                |known: &UnknownName| known.name == name && known.type_url == *state.url();
+            if state.is_unpublished(&name, published) && !self.0.iter().any(is_same) {
+                self.0.push(UnknownName {
+                    type_url: state.url().clone(),
+                    name,
+                    since: now,
+                });
+            }
+        }
+    }
+
+    /// Forgets the names that exist now.
+    pub(crate) fn forget_published(&mut self, types: &[TypeState], published: &Snapshot) {
+        self.retain(types, |state, name| state.is_unpublished(name, published));
+    }
+
+    pub(crate) fn forget_unsubscribed(&mut self, types: &[TypeState]) {
+        self.retain(types, |state, name| {
+            state.subscription.names().contains(name)
+        });
+    }
+
+    fn retain(&mut self, types: &[TypeState], keeps: impl Fn(&TypeState, &Name) -> bool) {
+        self.0.retain(|unknown| {
+            let state = types.iter().find(|state| *state.url() == unknown.type_url);
+            state.is_some_and(|state| keeps(state, &unknown.name))
+        });
+    }
+
+    pub(crate) fn oldest(&self) -> Option<Duration> {
+        self.0.first().map(|unknown| unknown.since)
+    }
+
+    /// Takes the names of one type that were subscribed until this time.
+    pub(crate) fn take(&mut self, subscribed_until: Duration) -> Option<(TypeUrl, Vec<Name>)> {
+        let oldest = self.0.first()?;
+        if oldest.since > subscribed_until {
+            return None;
+        }
+        let type_url = oldest.type_url.clone();
+        let due = self.0.extract_if(.., |unknown| {
+            unknown.since <= subscribed_until && unknown.type_url == type_url
+        });
+        let names = due.map(|unknown| unknown.name).collect();
+        Some((type_url, names))
+    }
+}
+
+impl TypeState {
+    /// Whether the names come from the client's traffic or start lookups, so that some of them are expected to be missing.
+    pub(crate) fn is_on_request(&self, features: ClientFeatures) -> bool {
+        let is_on_demand_cluster = *self.url() == CLUSTER && features.names_clusters_on_demand();
+        self.has_lookups
+            || self.subscription.is_wildcard()
+            || *self.url() == VIRTUAL_HOST
+            || is_on_demand_cluster
+    }
+
+    /// Whether a snapshot has this type, but no resource, error or pending entry for the name. An empty collection exists.
+    pub(crate) fn is_unpublished(&self, name: &Name, published: &Snapshot) -> bool {
+        let Some(set) = published.set(self.url()) else {
+            return false;
+        };
+        set.held(name).is_none()
+            && !name.is_glob()
+            && self.subscription.resolve(set, name).next().is_none()
+    }
+}

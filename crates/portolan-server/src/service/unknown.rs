@@ -1,0 +1,35 @@
+//! The answer to a call of a service that the routes do not have. tonic's own answer has no text, so Envoy logs only `12`.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use http::Uri;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::service::Routes;
+
+use crate::shared::Shared;
+use crate::text::{MAX_LOGGED, cut};
+
+/// Routes without services. Their fallback takes the place of tonic's, so a user can replace it in the same way.
+pub(super) fn empty_routes(server: &Arc<Shared>) -> Routes {
+    let server = Arc::clone(server);
+    let answer = move |uri: Uri| ready(status(&server, uri.path()).into_http::<Body>());
+    Routes::from(Routes::default().into_axum_router().fallback(answer))
+}
+
+/// The `path` of a gRPC call is `/SERVICE/METHOD`.
+fn status(server: &Shared, path: &str) -> Status {
+    let service = cut(path.split('/').nth(1).unwrap_or_default(), MAX_LOGGED);
+    // Healthy clients try other services, such as reflection, and do without them.
+    if !service.starts_with("envoy.") {
+        return Status::unimplemented(format!("unknown service {service}"));
+    }
+    let remedy = if service.contains(".v2.") {
+        "use version 3 of the API: set transport_api_version and resource_api_version to V3, or update the client"
+    } else {
+        "remove this service from the client's configuration, or add it to the server"
+    };
+    server.log.unknown_service(service, remedy);
+    Status::unimplemented(format!("unknown service {service}; {remedy}"))
+}

@@ -1,0 +1,163 @@
+//! The warnings for a client that waits for a snapshot or a name that does not exist.
+
+use std::time::Duration;
+
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, RUNTIME, SECRET, VIRTUAL_HOST};
+use portolan_core::{Resource, Snapshot, TypeUrl};
+use portolan_types::envoy::service::discovery::v3::{DeltaDiscoveryRequest, DiscoveryRequest};
+
+use crate::client::{Client, DELTA, SOTW, clusters, delta_clusters};
+use crate::loopback::server;
+use crate::source::TestSource;
+use crate::warnings::Warnings;
+
+const SECOND: Duration = Duration::from_secs(1);
+const LONG: Duration = Duration::from_secs(300);
+
+fn subscription(type_url: &TypeUrl, names: &[&str]) -> DeltaDiscoveryRequest {
+    DeltaDiscoveryRequest {
+        type_url: type_url.to_string(),
+        resource_names_subscribe: names.iter().map(|&name| name.to_owned()).collect(),
+        ..delta_clusters("n")
+    }
+}
+
+fn source_with(type_url: &TypeUrl, name: &str) -> TestSource {
+    let source = TestSource::default();
+    source.publish_of(type_url, &[(name, b"")]);
+    source
+}
+
+/// Returns the client one second after its request.
+async fn connect(source: &TestSource, request: &DeltaDiscoveryRequest) -> Client {
+    let mut client = Client::open(&server(source), DELTA).await;
+    client.send(request);
+    client.discard_for(SECOND).await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_nodes_of_a_group_without_a_snapshot_cause_one_warning_after_15_s() {
+    let warnings = Warnings::record();
+    let source = TestSource::default();
+    source.state().group = Some("wrong\ngroup".into());
+    let xds = server(&source);
+    let mut first = Client::of_clusters(&xds, "first").await;
+    let mut second = Client::of_clusters(&xds, "second").await;
+    tokio::join!(first.pass(14 * SECOND), second.pass(14 * SECOND));
+    warnings.assert_none();
+    first.pass(2 * SECOND).await;
+    let line = warnings.one_with("no snapshot");
+    assert!(line.contains(r#"group="wrong\ngroup""#), "{line}");
+    first.pass(LONG).await;
+    warnings.assert_none();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_arrives_in_time_causes_no_warning() {
+    let warnings = Warnings::record();
+    let source = TestSource::default();
+    let mut client = connect(&source, &delta_clusters("n")).await;
+    source.publish(&[]);
+    client.discard_for(LONG).await;
+    warnings.assert_none();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_target_is_named_once_before_grpc_fails_its_calls() {
+    let warnings = Warnings::record();
+    let mut client = Client::open(&server(&source_with(&LISTENER, "greeter")), SOTW).await;
+    client.send(&DiscoveryRequest {
+        type_url: LISTENER.to_string(),
+        resource_names: vec!["greeter".into(), "greeter:50051".into()],
+        ..clusters("n")
+    });
+    client.discard_for(9 * SECOND).await;
+    warnings.assert_none();
+    client.discard_for(2 * SECOND).await;
+    let line = warnings.one_with(r#"names=["greeter:50051"]"#);
+    assert!(line.contains("including any port"), "{line}");
+    client.discard_for(LONG).await;
+    warnings.assert_none();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_subscription_to_a_missing_name_has_its_own_wait() {
+    let warnings = Warnings::record();
+    let source = source_with(&ROUTE, "routes");
+    let mut client = connect(&source, &subscription(&ROUTE, &["first"])).await;
+    client.discard_for(5 * SECOND).await;
+    client.send(&subscription(&ROUTE, &["routes", "second"]));
+    client.discard_for(5 * SECOND).await;
+    warnings.one_with(r#"names=["first"]"#);
+    client.discard_for(6 * SECOND).await;
+    warnings.one_with(r#"names=["second"]"#);
+}
+
+#[tokio::test(start_paused = true)]
+async fn names_that_are_removed_published_late_or_unsubscribed_cause_no_warning() {
+    let warnings = Warnings::record();
+    let source = source_with(&SECRET, "removed");
+    let request = subscription(&SECRET, &["removed", "late", "unsubscribed", "wrong"]);
+    let mut client = connect(&source, &request).await;
+    source.publish_of(&SECRET, &[("late", b"")]);
+    client.send(&DeltaDiscoveryRequest {
+        resource_names_unsubscribe: vec!["unsubscribed".into()],
+        ..subscription(&SECRET, &[])
+    });
+    client.discard_for(LONG).await;
+    let line = warnings.one_with("do not exist");
+    assert!(line.contains(r#"names=["wrong"]"#), "{line}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reconnect_with_a_removed_name_causes_no_warning() {
+    let warnings = Warnings::record();
+    let mut request = subscription(&SECRET, &["kept", "removed"]);
+    request.initial_resource_versions = [("kept".into(), "1".into())].into();
+    let mut client = connect(&source_with(&SECRET, "kept"), &request).await;
+    client.discard_for(LONG).await;
+    warnings.assert_none();
+}
+
+#[tokio::test(start_paused = true)]
+async fn optional_resources_aliases_and_resources_on_request_cause_no_warning() {
+    let warnings = Warnings::record();
+    let mut snapshot = Snapshot::builder();
+    let aliased = Resource::builder(ROUTE, "routes", "").alias("alias");
+    snapshot.insert(aliased).unwrap();
+    let source = TestSource::default();
+    source.publish_snapshot(snapshot.build());
+    let mut of_envoy = subscription(&CLUSTER, &["on-demand"]);
+    of_envoy.node.as_mut().unwrap().user_agent_name = "envoy".into();
+    for request in [
+        of_envoy,
+        subscription(&CLUSTER, &["*", "on-demand"]),
+        subscription(
+            &CLUSTER,
+            &["xdstp://a/envoy.config.cluster.v3.Cluster/all/*"],
+        ),
+        subscription(&VIRTUAL_HOST, &["routes/unknown.example"]),
+        subscription(&RUNTIME, &["overrides"]),
+        subscription(&ROUTE, &["alias"]),
+    ] {
+        connect(&source, &request).await.discard_for(LONG).await;
+    }
+    source.state().looks_up = true;
+    let mut client = connect(&source, &subscription(&SECRET, &["looked-up"])).await;
+    client.discard_for(LONG).await;
+    warnings.assert_none();
+}
+
+#[tokio::test(start_paused = true)]
+async fn ten_thousand_wrong_names_cause_one_short_line() {
+    let warnings = Warnings::record();
+    let mut request = subscription(&ROUTE, &[&"\nforged".repeat(100)]);
+    let names = (0..10_000).map(|number| number.to_string());
+    request.resource_names_subscribe.extend(names);
+    let mut client = connect(&source_with(&ROUTE, "routes"), &request).await;
+    client.discard_for(LONG).await;
+    let line = warnings.one_with("do not exist");
+    assert!(line.contains("forged") && !line.contains('\n'), "{line}");
+    assert!(line.len() < 700, "{line}");
+}
