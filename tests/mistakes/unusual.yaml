@@ -91,3 +91,29 @@ the version V2 beside an HTTP service:
 ipv4_compat with a mapped address: { listener: { address: { socket_address: { address: "::ffff:127.0.0.1", port_value: 8080, ipv4_compat: true } } } }
 a filter in a TypedStruct:
   filter: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer, value: { max_request_bytes: 1 } }
+a wrong extension in metadata:
+  cluster:
+    metadata:
+      typed_filter_metadata:
+        a: &router_with_wrong_log
+          "@type": EXT.filters.http.router.v3.Router
+          upstream_log: &wrong_logs
+          - name: a
+            typed_config: { "@type": type.googleapis.com/google.protobuf.Any, value: { "@type": EXT.access_loggers.stream.v3.StdoutAccessLog } }
+a wrong extension in a disabled override:
+  filter: { "@type": EXT.filters.http.cors.v3.Cors }
+  per_route: { "@type": type.googleapis.com/envoy.config.route.v3.FilterConfig, disabled: true, config: *router_with_wrong_log }
+a wrong extension in an unused DNS resolver:
+  cluster: { typed_dns_resolver_config: { name: a, typed_config: *router_with_wrong_log } }
+a wrong extension in an optional filter that Envoy skips:
+  manager:
+    http_filters:
+    - name: a
+      is_optional: true
+      typed_config: { "@type": EXT.filters.udp.udp_proxy.v3.UdpProxyConfig, stat_prefix: a, cluster: web, access_log: *wrong_logs }
+    - { name: router, typed_config: { "@type": EXT.filters.http.router.v3.Router } }
+empty protocol options of a wrong type under a known key:
+  cluster:
+    typed_extension_protocol_options:
+      envoy.filters.network.thrift_proxy: { "@type": EXT.compression.gzip.compressor.v3.Gzip }
+      envoy.extensions.upstreams.tcp.v3.TcpProtocolOptions: { "@type": EXT.compression.gzip.compressor.v3.Gzip }

@@ -92,9 +92,16 @@ impl<'a> Location<'a> {
 
     /// Whether an enclosing `Any` has a message whose full name starts with this text.
     pub(super) fn is_inside(&self, package: &str) -> bool {
-        let mut enclosing = std::iter::successors(Some(self), |location| location.before);
-        enclosing.any(|location| {
-            matches!(location.step, Step::Typed(message) if message.name.starts_with(package))
+        self.enclosing_anys()
+            .any(|(message, _)| message.starts_with(package))
+    }
+
+    /// The full name of the message in each enclosing `Any`, and its position. The innermost comes first.
+    pub(super) fn enclosing_anys(&self) -> impl Iterator<Item = (&'static str, &Self)> {
+        let enclosing = std::iter::successors(Some(self), |location| location.before);
+        enclosing.filter_map(|location| match location.step {
+            Step::Typed(message) => Some((message.name, location)),
+            _ => None,
         })
     }
 

@@ -103,18 +103,19 @@ impl Walk<'_> {
         if let Some(check) = check_of(plan.name, &plan.structure)
             && !self.is_done()
         {
-            self.run(check, bytes, &location.at_message(plan), location.field.0);
+            self.run(check, bytes, &location.at_message(plan), location);
         }
     }
 
-    fn run(&mut self, check: Check, bytes: &[u8], location: &Location<'_>, parent: &'static str) {
+    /// `location` is the place of the rule, and `field` that of the field with the message.
+    fn run(&mut self, check: Check, bytes: &[u8], location: &Location<'_>, field: &Location<'_>) {
         check(
             Body::new(bytes),
             &mut Reporter {
                 is_resource: location.before.is_none(),
                 message: location.field.0,
-                is_inside: &|package| location.is_inside(package),
-                parent,
+                location: field,
+                parent: field.field.0,
                 warns: self.warnings.is_some(),
                 regex_limit: self.validator.regex_limit,
                 report: &mut |problem| self.report_structure(location, problem),
@@ -355,7 +356,7 @@ impl Walk<'_> {
                 if !range.allows(value) {
                     range.report(value, Seconds, &mut report);
                 } else if !(0..=i128::from(i64::MAX / 2)).contains(&value) {
-                    self.run(check_duration, bytes, location, location.field.0);
+                    self.run(check_duration, bytes, location, location);
                 }
             }
             (Holds::Message(plan), Value::Bytes(bytes)) => self.message(plan, bytes, location),

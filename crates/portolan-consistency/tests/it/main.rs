@@ -9,5 +9,6 @@ mod references;
 mod schema;
 mod structure;
 mod typed_structs;
+mod unused;
 mod values;
 mod world;

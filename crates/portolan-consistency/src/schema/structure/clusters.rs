@@ -4,6 +4,7 @@ use super::extension_kinds::{Kind, kind_of};
 use super::formats::ENTRY_KEY;
 use super::reporter::Reporter;
 use super::routes;
+use super::unused::may_be_unused;
 
 pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
 pub(super) const CLUSTER_TYPE: Field = Field("cluster_type", 38);
@@ -226,16 +227,21 @@ pub(super) fn refresh_rate(rate: Body<'_>, reporter: &mut Reporter<'_>) {
 fn protocols(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     negotiation(cluster, reporter);
     for entry in cluster.all(EXTENSION_OPTIONS) {
-        let name = entry.any(OPTIONS).map_or("", |(name, _)| name);
+        let (name, options) = entry.any(OPTIONS).unwrap_or(("", Body::EMPTY));
+        // Envoy finds these options by their key, and does not compare the type of a message without fields.
+        let key = entry.text(ENTRY_KEY);
+        let may_have_defaults = key.starts_with("envoy.filters.network.")
+            || key.starts_with("envoy.extensions.upstreams.tcp.");
+        if may_have_defaults && options.as_bytes().is_empty() {
+            continue;
+        }
         // Network filters such as the Thrift proxy have options too.
         let is_wrong = match kind_of(name) {
             Some(kind) => !matches!(kind, Kind::ProtocolOptions | Kind::NetworkFilter),
-            None => {
-                entry.text(ENTRY_KEY) == HTTP_PROTOCOL_OPTIONS && name.starts_with("envoy.config.")
-            }
+            None => key == HTTP_PROTOCOL_OPTIONS && name.starts_with("envoy.config."),
         };
-        if is_wrong {
-            let path = format!("{}[{:.100?}]", EXTENSION_OPTIONS.0, entry.text(ENTRY_KEY));
+        if is_wrong && !may_be_unused(Kind::ProtocolOptions, reporter.location) {
+            let path = format!("{}[{key:.100?}]", EXTENSION_OPTIONS.0);
             let says = format!("must have protocol options, and has the type {name}");
             reporter.envoy(path, says, "use a type such as HttpProtocolOptions");
         }

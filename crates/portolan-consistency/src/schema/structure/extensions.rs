@@ -5,6 +5,7 @@ use portolan_resources::reflect::two_types;
 use super::body::{Body, Field};
 use super::extension_kinds::{Kind, kind_of};
 use super::reporter::Reporter;
+use super::unused::may_be_unused;
 
 /// `typed_config` and `config_discovery` have different numbers in the kinds of extensions.
 pub(super) const CONFIG_2: Field = Field("typed_config", 2);
@@ -112,7 +113,9 @@ pub(super) fn typed(extension: Body<'_>, reporter: &mut Reporter<'_>) {
         "envoy.extensions.filters.http.decompressor.v3.Decompressor" => Kind::Decompressor,
         _ => return,
     };
-    require(extension, CONFIG_2, None, Some(kind), reporter);
+    if !may_be_unused(kind, reporter.location) {
+        require(extension, CONFIG_2, None, Some(kind), reporter);
+    }
 }
 
 pub(super) fn host_predicate(predicate: Body<'_>, reporter: &mut Reporter<'_>) {
@@ -128,7 +131,7 @@ pub(super) fn tracer(provider: Body<'_>, reporter: &mut Reporter<'_>) {
 }
 
 fn compare_kinds(message: &str, needed: Kind, reporter: &mut Reporter<'_>) {
-    if !needed.excludes(message) {
+    if !needed.excludes(message) || may_be_unused(needed, reporter.location) {
         return;
     }
     let is_packed_twice = message == reporter.message || message == "google.protobuf.Any";

@@ -206,6 +206,6 @@ impl<'a> Command<'a> {
 
 fn is_of_extension(command: &str, reporter: &Reporter<'_>) -> bool {
     OF_EXTENSIONS.iter().any(|(package, commands)| {
-        commands.split(' ').any(|own| own == command) && (reporter.is_inside)(package)
+        commands.split(' ').any(|own| own == command) && reporter.location.is_inside(package)
     })
 }

@@ -26,6 +26,7 @@ mod templates;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod unused;
 mod values;
 
 pub(super) use self::body::{Body, Field};

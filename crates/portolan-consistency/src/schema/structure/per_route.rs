@@ -6,6 +6,7 @@ use super::body::{Body, Field};
 use super::extension_kinds::{Kind, kind_of};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
+use super::unused::may_be_unused;
 
 pub(super) const CONFIG: Field = Field("config", 1);
 pub(super) const IS_OPTIONAL: Field = Field("is_optional", 2);
@@ -31,7 +32,9 @@ pub(super) fn configurations(message: Body<'_>, map: Field, reporter: &mut Repor
             Some((WRAPPER, wrapper)) => fault(wrapper.any(CONFIG)),
             config => fault(config),
         };
-        if let Some((says, remedy)) = fault {
+        if let Some((says, remedy)) = fault
+            && !may_be_unused(Kind::HttpFilter, reporter.location)
+        {
             let path = format!("{}[{:.100?}]", map.0, entry.text(ENTRY_KEY));
             reporter.envoy(path, says, remedy);
         }

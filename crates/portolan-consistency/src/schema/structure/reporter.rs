@@ -1,3 +1,4 @@
+use crate::schema::location::Location;
 use crate::schema::{RegexLimit, Rule};
 
 /// Receives the problems of a message.
@@ -6,8 +7,8 @@ pub(in crate::schema) struct Reporter<'a> {
     pub(in crate::schema) is_resource: bool,
     /// The full name of the message.
     pub(in crate::schema) message: &'static str,
-    /// Whether the message is inside an extension whose full name starts with this text.
-    pub(in crate::schema) is_inside: &'a dyn Fn(&str) -> bool,
+    /// The position of the field that has the message.
+    pub(in crate::schema) location: &'a Location<'a>,
     /// The full name of the message that has this one in a field.
     pub(in crate::schema) parent: &'static str,
     /// Whether [warnings](Self::warn) have a reader. Otherwise a check can skip their work.
