@@ -41,6 +41,14 @@ pub(crate) fn complain(line: impl Display) {
     to_stderr(line);
 }
 
+/// Like [`complain`], with the level `INFO` in the log.
+pub(crate) fn inform(line: impl Display) {
+    if IS_LOGGED.load(Ordering::Relaxed) {
+        return tracing::info!(target: "portolan", "{line}");
+    }
+    to_stderr(line);
+}
+
 /// Prints a line to standard error as it is. Unlike `eprintln!`, it does not panic if the line cannot be written.
 pub(crate) fn to_stderr(line: impl Display) {
     if queue::is_started() {

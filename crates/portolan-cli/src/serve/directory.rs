@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan::ControlPlane;
-use portolan::consistency::Severity;
+use portolan::consistency::{FindingKind, Severity};
 use portolan::core::internal::lock;
 use portolan::core::internal::text::cut_chars;
 use portolan::core::{Snapshot, SnapshotBuilder};
@@ -30,7 +30,7 @@ use crate::findings::{Found, some_of};
 use crate::folders::{
     Folders, Group, GroupVerdict, Listing, Purpose, ReaderThread, Scope, Settling,
 };
-use crate::print::{complain, say};
+use crate::print::{complain, inform, say};
 use crate::proxies::Proxies;
 use crate::terminal::escape;
 
@@ -421,7 +421,13 @@ impl Poller {
         };
         let mut new: Vec<_> = found.iter().filter(is_new).cloned().collect();
         self.folders.locate(&mut new);
-        new.iter().for_each(complain);
+        for found in &new {
+            if found.is(FindingKind::NoEffect) {
+                inform(found);
+            } else {
+                complain(found);
+            }
+        }
         if has_other_errors {
             let first = new
                 .iter()

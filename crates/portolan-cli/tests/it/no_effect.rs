@@ -103,3 +103,12 @@ fn serve_prints_a_setting_without_effect_and_serves_its_files() {
     crate::serve::write(directory.path(), "other.yaml", &["other"]);
     server.program.expect(": 6 resources");
 }
+
+#[test]
+fn the_json_log_has_a_setting_without_effect_as_an_info() {
+    let directory = files();
+    let mut server = Server::start_with(directory.path(), &["--log-format", "json"]);
+    let line = server.program.find("info[no-effect]");
+    let event: serde_json::Value = serde_json::from_str(&line).unwrap();
+    assert_eq!(event["level"], "INFO");
+}
