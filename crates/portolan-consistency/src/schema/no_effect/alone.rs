@@ -1,9 +1,11 @@
 //! The rules that read one message. Each returns its faults with the path from that message to the field.
 
+use portolan_core::internal::protobuf;
+
 use super::fault::{Fault, similar};
 use super::fields::{
     chain, chain_match, common_tls, jwt, listener, listener_filter, listener_v1, local_limit,
-    percent, route_retries, runtime_percent, server_tls, service_retries,
+    percent, route_retries, runtime_percent, server_tls, service_retries, validation,
 };
 use crate::schema::structure::{Body, Field};
 
@@ -84,18 +86,30 @@ fn unverified_clients(context: Body<'_>) -> Option<(String, Fault)> {
         common_tls::HANDSHAKER,
     ];
     for common in context.all(server_tls::COMMON) {
-        let has_inline = common
-            .all(common_tls::INLINE)
-            .any(|inline| !inline.as_bytes().is_empty());
+        let has_inline = common.all(common_tls::INLINE).any(may_require_certificate);
         if has_inline || other_sources.into_iter().any(|field| common.has(field)) {
             return None;
         }
     }
     let fault = Fault::new(
-        "has no effect with an absent or empty validation context, so anyone can connect without a certificate",
+        "has no effect without a trusted CA, so anyone can connect without a certificate",
         "set validation_context.trusted_ca or validation_context_sds_secret_config in common_tls_context",
     );
     Some((server_tls::REQUIRES_CERTIFICATE.0.to_owned(), fault))
+}
+
+/// These options alone make no certificate mandatory, see `DefaultCertValidator::initializeSslContexts`. Any other field can: a CA,
+/// a pinned hash, a custom validator, or a field of a newer Envoy. Envoy NACKs SAN matchers, a CRL and `allow_expired_certificate` without a CA.
+fn may_require_certificate(validation_context: Body<'_>) -> bool {
+    let options = [
+        validation::TRUST_MODE,
+        validation::DIRECTORY,
+        validation::ONLY_LEAF_CRL,
+        validation::DEPTH,
+    ];
+    let is_option = |number| options.iter().any(|option| option.1 == number);
+    !protobuf::fields(validation_context.as_bytes())
+        .all(|field| field.is_ok_and(|(number, _)| is_option(number)))
 }
 
 /// Envoy's JWT filter admits a request for which `findVerifier` finds no requirement.

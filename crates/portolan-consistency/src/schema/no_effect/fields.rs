@@ -44,6 +44,10 @@ messages! {
         PROVIDER "validation_context_certificate_provider" 10, INSTANCE "validation_context_certificate_provider_instance" 12,
         HANDSHAKER "custom_handshaker" 13
     }
+    validation "envoy.extensions.transport_sockets.tls.v3.CertificateValidationContext" {
+        TRUST_MODE "trust_chain_verification" 10, DIRECTORY "watched_directory" 11, ONLY_LEAF_CRL "only_verify_leaf_cert_crl" 14,
+        DEPTH "max_verify_depth" 16
+    }
 
     manager "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager" {
         RDS "rds" 3, ROUTES "route_config" 4, SCOPES "scoped_routes" 31

@@ -97,10 +97,22 @@ fn a_required_client_certificate_needs_a_validation_context() {
         )]
     };
     assert_found(with(true, ""), "anyone can connect");
-    assert_found(with(true, "validation_context {}"), "anyone can connect");
+    for options in [
+        "",
+        "trust_chain_verification: ACCEPT_UNTRUSTED",
+        r#"watched_directory { path: "/certs" }"#,
+        "only_verify_leaf_cert_crl: true max_verify_depth { value: 2 }",
+    ] {
+        let common = format!("validation_context {{ {options} }}");
+        assert_found(with(true, &common), "anyone can connect");
+    }
     assert_silent(with(false, ""));
     for right in [
-        "validation_context { trusted_ca {} }",
+        "validation_context { trusted_ca {} max_verify_depth { value: 2 } }",
+        r#"validation_context { verify_certificate_hash: "a" }"#,
+        r#"validation_context { verify_certificate_spki: "a" }"#,
+        "validation_context { custom_validator_config {} }",
+        "validation_context { ca_certificate_provider_instance {} }",
         "validation_context_sds_secret_config {}",
         "combined_validation_context {}",
         "custom_handshaker {}",
