@@ -144,7 +144,9 @@ fn a_name_that_becomes_pending_is_not_an_addition() {
         assert_eq!(diff.removals(), ["a".into(), "c".into()]);
         assert!(diff.touches_others());
     }
-    assert!(!settled.has_pending() || settled.is_pending("a"));
+    assert!(settled.has_pending());
+    let still_pending: Vec<_> = settled.pending().map(|name| name.as_str()).collect();
+    assert_eq!(still_pending, ["a"]);
 }
 
 proptest! {
