@@ -59,7 +59,7 @@ impl Pieces<'_> {
 
     /// Whether any route of either version may choose its cluster at run time.
     fn may_choose_cluster(&self) -> bool {
-        if self.is_unstored() {
+        if self.is_unstored {
             // The sets would store the results of this reader.
             return true;
         }

@@ -87,7 +87,7 @@ use portolan_core::{Diff, References, Resource, Snapshot, TypeUrl};
 use self::divided::Divided;
 pub use self::piece::{Piece, PieceChange, STAND_IN};
 use self::rules::Rules;
-pub use self::unstored::{UNSTORED, Unstored};
+pub use self::unstored::ReadMode;
 
 /// The indices of the two snapshots.
 const OLD: usize = 0;
@@ -105,6 +105,8 @@ pub fn decides(url: &TypeUrl) -> bool {
 pub struct Pieces<'a> {
     sides: [&'a Snapshot; 2],
     references: &'a dyn References,
+    /// Whether the resources must not store the results of `references`.
+    is_unstored: bool,
     rules: Rules,
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
     sockets: OnceCell<sockets::Sockets>,
@@ -122,6 +124,7 @@ impl<'a> Pieces<'a> {
         Self {
             sides: [old, new],
             references,
+            is_unstored: false,
             rules: Rules::BEFORE_SENDING,
             divided: RefCell::default(),
             sockets: OnceCell::new(),

@@ -133,7 +133,7 @@ impl Pieces<'_> {
         let Some(old) = self.resource(OLD, referrer) else {
             return false;
         };
-        if !self.is_unstored() {
+        if !self.is_unstored {
             let facts = old.facts(self.references);
             return facts
                 .references_named(&target.type_url, &target.name)

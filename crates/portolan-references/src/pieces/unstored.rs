@@ -3,38 +3,42 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use portolan_core::{Facts, Reference, References, Resource, TypeUrl};
+use portolan_core::{Reference, References, Resource, Snapshot};
 
 use super::{NEW, Piece, Pieces};
 use crate::EnvoyReferences;
 
-/// The reader for a caller that does not know the server's. A resource stores the result of its first reader, so [`Pieces`]
-/// stores no result of this one, and reads the whole snapshot instead of using its index.
-pub static UNSTORED: Unstored = Unstored(0);
-
-/// The type of [`UNSTORED`]. The byte gives it an address of its own.
-#[derive(Debug)]
-pub struct Unstored(#[expect(dead_code, reason = "only its size counts")] u8);
+/// How [`Pieces`] reads references. A resource stores the result of its first reader, and the server later uses that result.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum ReadMode<'a> {
+    /// The server's reader, whose results the resources can store.
+    Stored(&'a dyn References),
+    /// [`EnvoyReferences`], for a caller that does not know the server's reader. [`Pieces`] stores no result, and reads the
+    /// whole snapshot instead of using its index.
+    Unstored,
+}
 
 /// The references of a snapshot with their referrers, by their targets.
 pub(super) type Index<'a> = BTreeMap<Piece, Vec<(&'a Resource, Reference)>>;
 
-impl References for Unstored {
-    fn facts(&self, type_url: &TypeUrl, body: &Bytes) -> Facts {
-        EnvoyReferences.facts(type_url, body)
-    }
-
-    fn addresses(&self, type_url: &TypeUrl, body: &Bytes) -> Option<Vec<String>> {
-        EnvoyReferences.addresses(type_url, body)
-    }
-}
-
 impl<'a> Pieces<'a> {
-    /// The references of a resource. Use it instead of [`Resource::facts`] if the reader can be [`UNSTORED`].
+    /// Like [`new`](Self::new), for a caller that may not know the server's reader.
+    #[must_use]
+    pub fn in_mode(old: &'a Snapshot, new: &'a Snapshot, mode: ReadMode<'a>) -> Self {
+        match mode {
+            ReadMode::Stored(references) => Self::new(old, new, references),
+            ReadMode::Unstored => Self {
+                is_unstored: true,
+                ..Self::new(old, new, &EnvoyReferences)
+            },
+        }
+    }
+
+    /// The references of a resource. Use it instead of [`Resource::facts`] if the mode can be [`ReadMode::Unstored`].
     #[must_use]
     pub fn references<'r>(&self, resource: &'r Resource) -> Cow<'r, [Reference]> {
-        if !self.is_unstored() || !resource.is_resource() {
+        if !self.is_unstored || !resource.is_resource() {
             return resource.facts(self.references).references().into();
         }
         let facts = self.references.facts(resource.type_url(), &resource.body());
@@ -48,7 +52,7 @@ impl<'a> Pieces<'a> {
         mut visit: impl FnMut(&Piece, &Resource, &Reference),
     ) {
         for target in self.identifiers(used) {
-            if self.is_unstored() {
+            if self.is_unstored {
                 // The snapshot's index would store the references in the resources.
                 let index = self.index.get_or_init(|| self.build_index());
                 for (referrer, reference) in index.get(&target).into_iter().flatten() {
@@ -75,9 +79,5 @@ impl<'a> Pieces<'a> {
             }
         }
         index
-    }
-
-    pub(super) fn is_unstored(&self) -> bool {
-        std::ptr::addr_eq(self.references, &UNSTORED)
     }
 }

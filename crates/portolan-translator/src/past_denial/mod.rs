@@ -9,8 +9,8 @@ mod touched;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
-use portolan_core::{Name, Reference, References, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_references::pieces::Pieces;
+use portolan_core::{Name, Reference, Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_references::pieces::{Pieces, ReadMode};
 
 use crate::deletion_guard::endpoint_loss;
 use crate::endpoint_list::ENDPOINT_LIST;
@@ -65,12 +65,12 @@ impl<'a> Selection<'a> {
     pub(crate) fn of<G>(
         denied: &Proposal<'a, G>,
         shrinking: Shrinking,
-        references: &'a dyn References,
+        references: ReadMode<'a>,
     ) -> Option<Self> {
         let mut selection = Self {
             previous: denied.previous()?,
             next: denied.next(),
-            change: Pieces::new(denied.previous()?, denied.next(), references),
+            change: Pieces::in_mode(denied.previous()?, denied.next(), references),
             shrinking,
             taken: BTreeMap::new(),
             withheld: BTreeSet::new(),

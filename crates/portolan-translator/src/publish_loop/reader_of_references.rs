@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use portolan_core::References;
-use portolan_references::pieces::UNSTORED;
+use portolan_references::pieces::ReadMode;
 
 use crate::consistency::Consistency;
 
@@ -26,7 +26,10 @@ impl ReaderOfReferences {
         self
     }
 
-    pub(crate) fn get(&self) -> &dyn References {
-        self.reader.as_deref().unwrap_or(&UNSTORED)
+    pub(crate) fn get(&self) -> ReadMode<'_> {
+        match &self.reader {
+            Some(reader) => ReadMode::Stored(&**reader),
+            None => ReadMode::Unstored,
+        }
     }
 }

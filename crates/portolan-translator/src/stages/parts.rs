@@ -1,6 +1,7 @@
 //! The stages for a tracked translator, in which a denied piece stops only the pieces that depend on it.
 
-use portolan_core::{GroupKey, References, Snapshot};
+use portolan_core::{GroupKey, Snapshot};
+use portolan_references::pieces::ReadMode;
 
 use tokio::time::Instant;
 
@@ -62,7 +63,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         assignment: &Assignment<D>,
         base: Base<'_>,
         assembly: &mut Assembly,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> Option<StagesResult> {
         let mut guard = assignment.deletion_guard;
         for _ in 0..MAX_ROUNDS {

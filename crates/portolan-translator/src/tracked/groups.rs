@@ -324,6 +324,7 @@ impl<G> fmt::Debug for Groups<G> {
 #[cfg(test)]
 mod tests {
     use portolan_core::{Generation, NoReferences};
+    use portolan_references::pieces::ReadMode;
 
     use super::*;
     use crate::tracked::{Part, Table};
@@ -358,7 +359,9 @@ mod tests {
                 let mut assembly = groups
                     .update(&tables, revision, &group, String::new)
                     .unwrap();
-                assembly.snapshot(None, &NoReferences::default()).unwrap();
+                assembly
+                    .snapshot(None, ReadMode::Stored(&NoReferences::default()))
+                    .unwrap();
                 groups.conclude(&group, assembly, &Outcome::Published { generation });
             }
             assert_eq!(groups.graph.parts().len(), parts);

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use portolan_core::node_hash::group_name;
 use portolan_core::{GroupKey, SnapshotBuilder};
-use portolan_references::pieces::UNSTORED;
+use portolan_references::pieces::ReadMode;
 
 use super::groups::Root;
 use super::{Assembly, Groups, PartError, Reader, Tables};
@@ -65,7 +65,7 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
             return Err(NoSuchGroup.into());
         }
         // The caller can have another reader of references, and the resources must not store the result of this one.
-        let snapshot = assembly.snapshot(None, &UNSTORED)?;
+        let snapshot = assembly.snapshot(None, ReadMode::Unstored)?;
         if let Some(failure) = assembly.failures().into_iter().next() {
             return Err(failure.into());
         }

@@ -7,7 +7,7 @@ mod request;
 use portolan_core::{NoReferences, Resource, Snapshot};
 
 use super::*;
-use crate::pieces::{Piece, PieceChange, Pieces, STAND_IN, UNSTORED};
+use crate::pieces::{Piece, PieceChange, Pieces, ReadMode, STAND_IN};
 
 type Text = (TypeUrl, String, String);
 
@@ -331,7 +331,7 @@ fn an_internal_listener_waits_with_the_callers_of_its_locality_endpoint() {
 fn a_caller_without_the_servers_reader_stores_no_references() {
     let old = snapshot(&[routes("r", &[("1", "x", "a")])]);
     let new = snapshot(&[routes("r", &[("1", "x", "b")]), cluster("b", "")]);
-    let pieces = Pieces::new(&old, &new, &UNSTORED);
+    let pieces = Pieces::in_mode(&old, &new, ReadMode::Unstored);
     let waiting = pieces.waiting_with([backend("b")]);
     assert!(pieces.mix(waiting.keys()).same_content(&old));
     assert!(!pieces.differences_for(&backend("a")).is_empty());

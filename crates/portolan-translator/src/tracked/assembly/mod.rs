@@ -14,8 +14,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{Generation, References, Resource, Snapshot};
-use portolan_references::pieces::{Piece, PieceChange, Pieces};
+use portolan_core::{Generation, Resource, Snapshot};
+use portolan_references::pieces::{Piece, PieceChange, Pieces, ReadMode};
 
 use self::group_parts::GroupParts;
 use self::inclusions::{Inclusion, InclusionState, Inclusions};
@@ -98,7 +98,7 @@ impl Assembly {
     pub(crate) fn snapshot(
         &mut self,
         previous: Option<&Snapshot>,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> Result<Snapshot, PartError> {
         self.changed_pieces = None;
         let parts = &mut self.parts;
@@ -118,7 +118,7 @@ impl Assembly {
         objections: Vec<Objection>,
         previous: Option<&Snapshot>,
         checked: &Snapshot,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> bool {
         self.isolation
             .deny(objections, previous, checked, references)
@@ -131,7 +131,7 @@ impl Assembly {
         keep: Keep,
         previous: &Snapshot,
         next: &Snapshot,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> bool {
         let inclusions = &self.parts.inclusions;
         self.isolation
@@ -394,9 +394,9 @@ fn resources_only_in<'a>(run: Option<&'a Arc<Run>>, other: Option<&Arc<Run>>) ->
 fn added_or_changed_pieces(
     previous: &Snapshot,
     next: &Snapshot,
-    references: &dyn References,
+    references: ReadMode<'_>,
 ) -> Vec<Piece> {
-    let change = Pieces::new(previous, next, references);
+    let change = Pieces::in_mode(previous, next, references);
     let mut pieces = Vec::new();
     for url in [ROUTE, LISTENER] {
         for (piece, how) in change.changed(&url) {

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};
-use portolan_references::pieces::{Piece, Pieces};
+use portolan_core::{Name, Resource, Snapshot, TypeUrl};
+use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
 use super::holds::Holds;
 use crate::tracked::assembly::contents::entry;
@@ -29,7 +29,7 @@ const FOREIGN_CAUSE: &str = "it must wait for the correction of another part";
 pub(crate) fn mark_held_parts(
     parts: &GroupParts,
     last_held: Option<&LastHeld>,
-    references: &dyn References,
+    references: ReadMode<'_>,
     holds: &mut Holds,
 ) {
     let built = parts.built();
@@ -84,9 +84,9 @@ fn held_resources<'a>(
     reverted: &BTreeMap<Key, Option<Resource>>,
     built: &Snapshot,
     last_held: Option<&LastHeld>,
-    references: &dyn References,
+    references: ReadMode<'_>,
 ) -> BTreeMap<Key, HeldResource<'a>> {
-    let since_last = last_held.map(|last| (last, Pieces::new(&last.built, built, references)));
+    let since_last = last_held.map(|last| (last, Pieces::in_mode(&last.built, built, references)));
     let mut resources = BTreeMap::new();
     for (piece, cause) in pieces {
         let held = resources.entry(piece.key()).or_insert(HeldResource {

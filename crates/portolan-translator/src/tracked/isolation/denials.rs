@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use portolan_core::well_known::{LISTENER, ROUTE, SECRET};
-use portolan_core::{References, Resource, Snapshot};
-use portolan_references::pieces::{Piece, Pieces};
+use portolan_core::{Resource, Snapshot};
+use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
 use crate::tracked::Key;
 use crate::tracked::assembly::contents::entry;
@@ -33,12 +33,12 @@ impl Denials {
         objections: Vec<Objection>,
         previous: Option<&Snapshot>,
         checked: &Snapshot,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> bool {
         let empty = Snapshot::empty();
-        let change = Pieces::new(previous.unwrap_or(&empty), checked, references);
+        let change = Pieces::in_mode(previous.unwrap_or(&empty), checked, references);
         // In a change from nothing, the new needs of a piece are all its needs.
-        let from_nothing = Pieces::new(&empty, checked, references);
+        let from_nothing = Pieces::in_mode(&empty, checked, references);
         let mut has_news = false;
         for objection in objections {
             let Some(resource) = entry(checked, &objection.resource) else {

@@ -14,8 +14,8 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{CLUSTER, LISTENER, SECRET, VIRTUAL_HOST};
-use portolan_core::{References, Resource, Snapshot};
-use portolan_references::pieces::{DECIDING, Piece, PieceChange, Pieces, decides};
+use portolan_core::{Resource, Snapshot};
+use portolan_references::pieces::{DECIDING, Piece, PieceChange, Pieces, ReadMode, decides};
 
 use super::blame::{LastHeld, mark_held_parts};
 use super::denials::Denials;
@@ -40,7 +40,7 @@ pub(crate) struct HoldSearch<'a> {
     pub(crate) last_held: Option<&'a LastHeld>,
     /// The published snapshot.
     pub(crate) previous: Option<&'a Snapshot>,
-    pub(crate) references: &'a dyn References,
+    pub(crate) references: ReadMode<'a>,
 }
 
 /// A piece that the checks denied, or a resource of which parts add different versions.
@@ -77,7 +77,7 @@ impl HoldSearch<'_> {
         let next = holds.apply(&self.parts.contents, None);
         let empty = Snapshot::empty();
         let old = self.previous.unwrap_or(&empty);
-        let change = Pieces::new(old, &next, self.references);
+        let change = Pieces::in_mode(old, &next, self.references);
         if self.previous.is_some() {
             self.hold_new_referrers(&change, old, &next, &mut holds);
         }

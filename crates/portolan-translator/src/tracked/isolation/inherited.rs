@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_core::Snapshot;
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{References, Snapshot};
-use portolan_references::pieces::{Piece, PieceChange, Pieces};
+use portolan_references::pieces::{Piece, PieceChange, Pieces, ReadMode};
 
 use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::inclusions::Inclusions;
@@ -57,7 +57,7 @@ impl InheritedPieces {
         inclusions: &Inclusions,
         previous: &Snapshot,
         next: &Snapshot,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> bool {
         // The usual case: no piece from before the restart is left.
         if self.always_kept.as_ref().is_some_and(BTreeSet::is_empty) {
@@ -67,7 +67,7 @@ impl InheritedPieces {
         if errors.is_empty() {
             return false;
         }
-        let change = Pieces::new(previous, next, references);
+        let change = Pieces::in_mode(previous, next, references);
         let mut changed = change.changed(&ROUTE);
         changed.extend(change.changed(&LISTENER));
 

@@ -20,8 +20,8 @@ pub(super) mod unrelated;
 use std::collections::BTreeSet;
 
 use portolan_core::well_known::ROUTE;
-use portolan_core::{References, Resource, Snapshot};
-use portolan_references::pieces::Piece;
+use portolan_core::{Resource, Snapshot};
+use portolan_references::pieces::{Piece, ReadMode};
 
 use self::blame::LastHeld;
 use self::denials::{Denials, Objection};
@@ -109,7 +109,7 @@ impl Isolation {
         &mut self,
         parts: &mut GroupParts,
         previous: Option<&Snapshot>,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> Result<Snapshot, PartError> {
         let edited_routes = std::mem::take(&mut self.edited_routes);
         if !edited_routes.is_empty() {
@@ -156,7 +156,7 @@ impl Isolation {
         objections: Vec<Objection>,
         previous: Option<&Snapshot>,
         checked: &Snapshot,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> bool {
         self.holds = None;
         self.denials.add(objections, previous, checked, references)
@@ -169,7 +169,7 @@ impl Isolation {
         inclusions: &Inclusions,
         previous: &Snapshot,
         next: &Snapshot,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> bool {
         let inherited = &mut self.inherited;
         let keeps_more = inherited.keep(keep, inclusions, previous, next, references);
@@ -196,7 +196,7 @@ impl Isolation {
         &self,
         parts: &mut GroupParts,
         previous: Option<&Snapshot>,
-        references: &dyn References,
+        references: ReadMode<'_>,
     ) -> Holds {
         let search = HoldSearch {
             parts,

@@ -9,8 +9,8 @@
 //! pass [`have_unrelated_targets`]. While the function of the group fails, each edit of a route configuration is related.
 
 use portolan_core::well_known::ROUTE;
-use portolan_core::{References, Resource, Snapshot};
-use portolan_references::pieces::{Piece, Pieces};
+use portolan_core::{Resource, Snapshot};
+use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
 use super::holds::Holds;
 use crate::tracked::assembly::contents::target_exists;
@@ -96,9 +96,9 @@ pub(crate) fn have_unrelated_targets(
     routes: &[Piece],
     previous: &Snapshot,
     built: &Snapshot,
-    references: &dyn References,
+    references: ReadMode<'_>,
 ) -> bool {
-    let change = Pieces::new(previous, built, references);
+    let change = Pieces::in_mode(previous, built, references);
     for route in routes {
         let backends = change.with_backends(route);
         for target in backends.into_iter().chain(change.new_needs(route)) {
