@@ -219,6 +219,13 @@ impl Finding {
         })
     }
 
+    /// The problem, without the resource, the path and the value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reason(&self) -> &str {
+        &self.says
+    }
+
     /// The domain, if the finding is about virtual hosts in different resources that share it.
     #[doc(hidden)]
     #[must_use]

@@ -8,11 +8,15 @@ use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan::core::{Snapshot, TypeUrl};
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_files::Printer;
+use serde_json::Value;
 
 use super::source::ConfigFiles;
 use crate::findings::Found;
 use crate::print::short;
 use crate::proxies::Proxies;
+
+/// The filter `on_demand`, its overrides and the TCP proxy name their source of clusters in these fields.
+const ON_DEMAND_SOURCES: [&str; 2] = ["odcds", "odcds_config"];
 
 /// A reference to a missing resource.
 pub(super) struct Missing {
@@ -127,15 +131,26 @@ fn discovers_clusters(bootstrap: &Bootstrap, snapshot: &Snapshot) -> bool {
     {
         return true;
     }
-    // The filter `on_demand`, its overrides and the TCP proxy name their source in these fields.
     let mut listeners = snapshot
         .set(&LISTENER)
         .into_iter()
         .flat_map(|set| set.iter());
     listeners.any(|listener| {
-        let json = Printer::new()
-            .json(LISTENER.as_str(), &listener.body())
-            .to_string();
-        json.contains("\"odcds\":") || json.contains("\"odcds_config\":")
+        let fields = Printer::new().json(LISTENER.as_str(), &listener.body());
+        has_on_demand_source(&fields)
     })
+}
+
+/// Searches all levels, because a filter can be in a route, in another filter or in a `TypedStruct`.
+fn has_on_demand_source(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => {
+            ON_DEMAND_SOURCES
+                .iter()
+                .any(|name| fields.contains_key(*name))
+                || fields.values().any(has_on_demand_source)
+        }
+        Value::Array(elements) => elements.iter().any(has_on_demand_source),
+        _ => false,
+    }
 }

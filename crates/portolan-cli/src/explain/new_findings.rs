@@ -5,6 +5,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use portolan::consistency::{Finding, FindingKind, Severity};
+use portolan::core::{Name, TypeUrl};
 
 use super::map_keys::hide_keys;
 use super::missing::{Missing, MissingSearch};
@@ -63,11 +64,11 @@ fn of_group(sides: [&ConfigFiles; 2], group: Option<&str>, options: &FileOptions
         return Vec::new();
     }
     let (known_missing, mut known_errors) = check(old);
-    remove_pairs(&mut known_errors, &mut errors, Finding::to_string);
+    remove_pairs(&mut known_errors, &mut errors, ErrorKey::exact);
     // An inserted route moves the errors of all later ones.
-    remove_pairs(&mut known_errors, &mut errors, without_positions);
+    remove_pairs(&mut known_errors, &mut errors, ErrorKey::without_positions);
     // An error names the first host with its domain, and the change may have removed that host.
-    remove_pairs(&mut known_errors, &mut errors, without_rival);
+    remove_pairs(&mut known_errors, &mut errors, ErrorKey::without_rival);
     let mut all = newly_missing(&known_missing, missing);
     for error in errors {
         let place = new.place(group, error.type_url(), error.name());
@@ -88,7 +89,7 @@ fn newly_missing(old: &[Missing], mut new: Vec<Missing>) -> Vec<Found> {
 }
 
 /// Each old error excuses one new error with the same key.
-fn remove_pairs(old: &mut Vec<Finding>, new: &mut Vec<Finding>, key: fn(&Finding) -> String) {
+fn remove_pairs(old: &mut Vec<Finding>, new: &mut Vec<Finding>, key: fn(&Finding) -> ErrorKey) {
     let mut unpaired = HashMap::<_, Vec<_>>::new();
     for error in old.drain(..) {
         unpaired.entry(key(&error)).or_default().push(error);
@@ -97,19 +98,57 @@ fn remove_pairs(old: &mut Vec<Finding>, new: &mut Vec<Finding>, key: fn(&Finding
     old.extend(unpaired.into_values().flatten());
 }
 
-/// The message with `routes[]` for `routes[3]`.
-fn without_positions(error: &Finding) -> String {
-    let message = error.to_string();
-    let parts = message
-        .split('[')
-        .map(|part| part.trim_start_matches(|letter: char| letter.is_ascii_digit()));
-    Vec::from_iter(parts).join("[")
+/// The parts of an error that must be equal on both sides.
+#[derive(PartialEq, Eq, Hash)]
+enum ErrorKey {
+    Field {
+        type_url: TypeUrl,
+        name: String,
+        path: String,
+        value: String,
+        /// Distinguishes the rules that one field can break.
+        reason: String,
+    },
+    /// A duplicate from VHDS, whichever other host has the domain.
+    SharedDomain { name: Name, domain: String },
 }
 
-/// The resource and the domain of a duplicate from VHDS, and the message of any other error.
-fn without_rival(error: &Finding) -> String {
-    match error.shared_domain() {
-        Some(domain) => format!("{:?} {domain:?}", error.name()),
-        None => error.to_string(),
+impl ErrorKey {
+    fn exact(error: &Finding) -> Self {
+        Self::of_field(error, str::to_owned)
     }
+
+    /// Not only the path has positions: a reason can name another element, and a generator can number its names.
+    fn without_positions(error: &Finding) -> Self {
+        Self::of_field(error, without_indices)
+    }
+
+    fn without_rival(error: &Finding) -> Self {
+        match error.shared_domain() {
+            Some(domain) => Self::SharedDomain {
+                name: error.name().clone(),
+                domain: domain.to_owned(),
+            },
+            None => Self::exact(error),
+        }
+    }
+
+    fn of_field(error: &Finding, normalize: fn(&str) -> String) -> Self {
+        Self::Field {
+            type_url: error.type_url().clone(),
+            name: normalize(error.name().as_str()),
+            path: normalize(error.path()),
+            value: normalize(error.value()),
+            reason: normalize(error.reason()),
+        }
+    }
+}
+
+/// Writes `routes[]` for `routes[3]`.
+fn without_indices(text: &str) -> String {
+    let mut parts: Vec<_> = text.split('[').collect();
+    for after_bracket in parts.iter_mut().skip(1) {
+        *after_bracket = after_bracket.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    }
+    parts.join("[")
 }
