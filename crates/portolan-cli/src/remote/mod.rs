@@ -29,6 +29,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(40);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_BYTES: usize = 256 * 1024 * 1024;
 
+const PAGE_HINT: &str =
+    "--url sets the address of the fleet page, which `portolan serve` has only with --admin PORT";
+
 type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The heading of the flags that all commands for a running control plane have.
@@ -190,7 +193,7 @@ impl Remote {
         let base = &self.base;
         let (is_http2, response) = result.map_err(|error| {
             let cause = with_causes(&*error);
-            format!("no answer from {base}: {cause}; --url sets the address of the fleet page")
+            format!("no answer from {base}: {cause}; {PAGE_HINT}")
         })?;
         self.is_http2 = Some(is_http2);
         self.clock = RemoteClock::if_different(response.headers(), SystemTime::now());
@@ -217,7 +220,7 @@ impl Remote {
             _ => value.filter(|_| status.is_success()).ok_or_else(|| {
                 let base = &self.base;
                 let text = format!(
-                    "unexpected answer with the status {status}; is {base} the fleet page of a control plane that has this command?"
+                    "unexpected answer with the status {status}; is {base} the fleet page of a control plane that has this command? {PAGE_HINT}"
                 );
                 text.into()
             }),
@@ -253,7 +256,7 @@ impl Remote {
 
 pub(crate) fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {
     let unexpected =
-        |error| format!("the answer is not that of a fleet page ({error}); check --url");
+        |error| format!("the answer is not that of a fleet page ({error}); {PAGE_HINT}");
     Ok(T::deserialize(answer).map_err(unexpected)?)
 }
 

@@ -230,3 +230,20 @@ async fn an_external_resource_is_not_logged_as_missing() {
         assert!(!log.contains("inconsistent resources"), "{log}");
     }
 }
+
+#[test]
+fn a_command_names_the_admin_flag_if_no_fleet_page_answers() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["web"]);
+    let server = Server::start(directory.path());
+    // A socket that does not listen accepts no connection, and keeps other tests from its port.
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    for address in [&closed.local_addr().unwrap().to_string(), &server.address] {
+        for command in ["status", "explain --group edge http://shop/"] {
+            let (code, text) =
+                crate::explain::run(&directory, &format!("{command} --url {address}"));
+            assert!(code == 2 && text.contains("--admin"), "{command}: {text}");
+        }
+    }
+}
