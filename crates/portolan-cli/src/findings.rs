@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::path::{Path, PathBuf};
 
+use glob::Pattern;
 use portolan::consistency::{Finding, FindingKind, Severity};
 use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan::core::{Name, Resource, Snapshot, TypeUrl};
 use portolan::types::prost::Message;
-use portolan_files::{Content, LocalReference, Place, ReadError};
+use portolan_files::{Content, LocalReference, Place, Problem, ReadError};
 use serde_json::{Value, json};
 
 use crate::print::short;
 use crate::proxies::Proxies;
-use crate::terminal::escape;
+use crate::terminal::{escape, shell_word};
 
 /// The maximum number of names in a hint.
 const MOST_NAMES: usize = 5;
@@ -153,6 +154,32 @@ pub(crate) fn of_unreadable(error: &ReadError) -> Vec<Found> {
         ReadError::Io { place, source, .. } => vec![Found::unreadable(source).at(place)],
         error => vec![Found::unreadable(error)],
     }
+}
+
+/// Like [`of_unreadable`], for a file that `--exclude` can match by this path.
+pub(crate) fn of_excludable(error: &ReadError, path: &Path) -> Vec<Found> {
+    let mut found = of_unreadable(error);
+    if let ReadError::Invalid(problems) = error
+        && problems.iter().all(Problem::is_in_foreign_file)
+        && let Some(first) = found.first_mut()
+    {
+        first.hint = Some(exclude_hint(path));
+    }
+    found
+}
+
+pub(crate) fn exclude_hint(path: &Path) -> String {
+    let glob = path
+        .to_str()
+        .and_then(|path| shell_word(&Pattern::escape(path)));
+    let glob = glob.as_deref().unwrap_or("GLOB");
+    // As a word of its own, a name that starts with a dash would be a flag.
+    let separator = if path.to_string_lossy().starts_with('-') {
+        '='
+    } else {
+        ' '
+    };
+    format!("if it belongs to another tool, ignore it with --exclude{separator}{glob}")
 }
 
 /// The warnings that a file has by itself.

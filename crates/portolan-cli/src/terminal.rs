@@ -24,3 +24,16 @@ pub(crate) fn escape(text: &str) -> String {
     }
     escaped
 }
+
+/// A text as one word for a shell. `None` if it cannot be shown as it is.
+pub(crate) fn shell_word(text: &str) -> Option<String> {
+    // Shells differ in how they read these characters between quotes.
+    if escape(text) != text || text.contains(['\'', '\\']) {
+        return None;
+    }
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte);
+    if !text.is_empty() && text.bytes().all(is_plain) {
+        return Some(text.to_owned());
+    }
+    Some(format!("'{text}'"))
+}

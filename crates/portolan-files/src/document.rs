@@ -17,6 +17,7 @@ use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use crate::egctl;
 use crate::encode::Encoder;
+use crate::misplaced::field_named;
 use crate::place::Position;
 use crate::problem::{MAX_PROBLEMS, Problems};
 use crate::redact::secret_values;
@@ -160,19 +161,8 @@ impl<'a> Finder<'a> {
             }
             return;
         }
-        let known = |message: &MessageDescriptor, key: &str| {
-            message.get_field_by_json_name(key).is_some()
-                || message.get_field_by_name(key).is_some()
-        };
-        let is_default = |key: &str| self.default_type.is_some_and(|default| known(default, key));
-        let mut containers = CONTAINERS.iter();
-        let container = containers.find(|(_, keys)| {
-            let mut keys = keys.iter().filter(|key| node.get(key).is_some());
-            keys.any(|key| !is_default(key))
-        });
-        let container = container.map(|(name, _)| Schema::known(name));
-        match container.as_ref().or(self.default_type) {
-            Some(message) => self.message(message, node),
+        match implied_type(node, self.default_type) {
+            Some(message) => self.message(&message, node),
             None => {
                 let reason =
                     format!("{EXPECTED}; --type sets the type of resources without `@type`");
@@ -386,6 +376,23 @@ impl<'a> Finder<'a> {
             }
             Err(error) => self.encoder.problems.error(node.at, error.to_string()),
         }
+    }
+}
+
+/// The type of an object without `@type`: the container whose key it has, or else the default.
+pub(crate) fn implied_type(
+    node: &Node<'_>,
+    default_type: Option<&MessageDescriptor>,
+) -> Option<MessageDescriptor> {
+    let is_default =
+        |key: &str| default_type.is_some_and(|default| field_named(default, key).is_some());
+    let container = CONTAINERS.iter().find(|(_, keys)| {
+        let mut keys = keys.iter().filter(|key| node.get(key).is_some());
+        keys.any(|key| !is_default(key))
+    });
+    match container {
+        Some((name, _)) => Some(Schema::known(name)),
+        None => default_type.cloned(),
     }
 }
 

@@ -36,6 +36,7 @@ mod document;
 mod egctl;
 mod encode;
 mod extensions;
+mod foreign;
 mod free_texts;
 mod grpc_bootstrap;
 mod json;

@@ -19,6 +19,7 @@ const MAX_TEXT: usize = 400;
 pub struct Problem {
     place: Place,
     text: String,
+    pub(crate) is_in_foreign_file: bool,
 }
 
 impl Problem {
@@ -26,7 +27,11 @@ impl Problem {
         // A misplaced key can be quoted as the name of a field, and problems are logged.
         let text = text_without_secrets(text.as_bytes());
         let text = abbreviate(&text, MAX_TEXT).into_owned();
-        Self { place, text }
+        Self {
+            place,
+            text,
+            is_in_foreign_file: false,
+        }
     }
 
     /// The place.
@@ -39,6 +44,13 @@ impl Problem {
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// Whether this is an error in a file that seems to belong to another tool.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_in_foreign_file(&self) -> bool {
+        self.is_in_foreign_file
     }
 }
 

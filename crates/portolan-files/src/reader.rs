@@ -14,12 +14,14 @@ use prost_reflect::MessageDescriptor;
 use crate::Place;
 use crate::document::Finder;
 use crate::encode::Encoder;
+use crate::foreign::{is_foreign_document, is_foreign_text};
 use crate::local_references::LocalReference;
 use crate::locate::locate;
 use crate::parse::{Parsed, parse};
 use crate::place::Position;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems};
 use crate::schema::{InvalidDescriptors, Schema, UnknownType};
+use crate::tree::Node;
 
 /// The stack for reading a file. It suffices for the deepest file also without optimization, whatever stack the caller has.
 const STACK_BYTES: usize = 16 * 1024 * 1024;
@@ -167,7 +169,11 @@ impl Reader {
         let text = Arc::new(text);
         let read = || parse(file, &text, &mut |parsed| self.content(file, &text, parsed));
         let read = with_large_stack(read).map_err(io_error(file))?;
-        read.map_err(|(at, reason)| invalid(file, at, reason))?
+        read.map_err(|(at, reason)| {
+            let mut problem = Problem::new(Place::new(&file.into(), at), reason);
+            problem.is_in_foreign_file = is_foreign_text(&text);
+            ReadError::Invalid(vec![problem])
+        })?
     }
 
     fn content(
@@ -207,7 +213,7 @@ impl Reader {
             ..
         } = encoder;
         if !problems.errors.is_empty() {
-            return Err(ReadError::Invalid(problems.errors));
+            return Err(self.invalid_content(&documents, problems.errors));
         }
         let place = |at| Place::new(&problems.file, at);
         let resources = found
@@ -244,6 +250,17 @@ impl Reader {
             file: problems.file,
             text: Arc::clone(text),
         })
+    }
+
+    fn invalid_content(&self, documents: &[Node<'_>], mut errors: Vec<Problem>) -> ReadError {
+        let default_type = self.default_type.as_ref();
+        let is_foreign = documents
+            .iter()
+            .all(|document| is_foreign_document(document, default_type));
+        for error in &mut errors {
+            error.is_in_foreign_file = is_foreign;
+        }
+        ReadError::Invalid(errors)
     }
 }
 
@@ -371,7 +388,8 @@ fn check_size(file: &Path, len: usize) -> Result<usize, ReadError> {
     const MAX_BYTES: usize = Reader::MAX_BYTES;
     if len > MAX_BYTES {
         let reason = format!("exceeds the limit of {MAX_BYTES} bytes");
-        return Err(invalid(file, Position::default(), reason));
+        let place = Place::new(&file.into(), Position::default());
+        return Err(ReadError::Invalid(vec![Problem::new(place, reason)]));
     }
     Ok(len)
 }
@@ -382,10 +400,6 @@ fn with_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
         let result = thread.spawn_scoped(scope, work)?.join();
         Ok(result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
-}
-
-fn invalid(file: &Path, at: Position, reason: String) -> ReadError {
-    ReadError::Invalid(vec![Problem::new(Place::new(&file.into(), at), reason)])
 }
 
 fn io_error(file: &Path) -> impl Fn(io::Error) -> ReadError {

@@ -139,6 +139,11 @@ fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
         };
         match content {
             Ok(content) => contents.push(content),
+            // A pattern of the shell can match the files of other tools.
+            Err(error) if args.files.len() > 1 && file.is_file() => {
+                let name = Path::new(file.file_name().unwrap_or_default());
+                errors.extend(findings::of_excludable(&error, name));
+            }
             Err(error) => errors.extend(findings::of_unreadable(&error)),
         }
     }

@@ -13,6 +13,7 @@ mod plan;
 mod plan_text;
 mod request;
 mod source;
+mod unfollowed;
 mod values;
 
 pub(crate) use self::assumptions::{Assumptions, HarmlessFilters};

@@ -14,9 +14,10 @@ use super::new_findings::NewFindings;
 use super::output::{INVALID, fail};
 use super::plan_text;
 use super::source::ConfigFiles;
+use super::unfollowed::unfollowed_sources;
 use crate::files::FileOptions;
 use crate::findings::Found;
-use crate::print::say;
+use crate::print::{complain, say};
 
 /// The exit code if no change fails the plan, but the search has gaps or cannot judge a change.
 const INCOMPLETE: u8 = 3;
@@ -66,7 +67,11 @@ fn kinds() -> impl clap::builder::TypedValueParser<Value = usize> {
 }
 
 pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
-    let (comparison, findings) = match compare(args) {
+    let Outcome {
+        comparison,
+        findings,
+        unfollowed,
+    } = match compare(args) {
         Ok(result) => result,
         Err(error) => {
             if args.markdown {
@@ -75,13 +80,16 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
             return fail(&error);
         }
     };
+    for warning in &unfollowed {
+        complain(format_args!("warning: {warning}"));
+    }
     let mut plan = json!(comparison);
     plan["errors"] = findings.errors.iter().map(Found::json).collect();
     plan["warnings"] = findings.warnings.iter().map(Found::json).collect();
     if args.json {
         say(format_args!("{plan:#}"));
     } else if args.markdown {
-        say(plan_text::markdown(&plan, &findings));
+        say(plan_text::markdown(&plan, &findings, &unfollowed));
     } else {
         say(plan_text::for_terminal(&plan, &findings));
     }
@@ -98,7 +106,14 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
     }
 }
 
-fn compare(args: &PlanArgs) -> Result<(Comparison, NewFindings), String> {
+struct Outcome {
+    comparison: Comparison,
+    findings: NewFindings,
+    /// A warning for each side whose bootstrap has further sources of resources.
+    unfollowed: Vec<String>,
+}
+
+fn compare(args: &PlanArgs) -> Result<Outcome, String> {
     let old = ConfigFiles::load(&args.old, &args.options)?;
     let new = ConfigFiles::load(&args.new, &args.options)?;
     let sides = [&old, &new];
@@ -106,10 +121,14 @@ fn compare(args: &PlanArgs) -> Result<(Comparison, NewFindings), String> {
     let groups = groups_of(sides, args.group.as_deref());
     let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
     let comparison = Comparison::new(sides, &groups, &assumptions);
-    Ok((
+    let mut unfollowed = Vec::new();
+    unfollowed.extend(unfollowed_sources(&args.old, &old));
+    unfollowed.extend(unfollowed_sources(&args.new, &new));
+    Ok(Outcome {
         comparison,
-        NewFindings::between(sides, &groups, &args.options),
-    ))
+        findings: NewFindings::between(sides, &groups, &args.options),
+        unfollowed,
+    })
 }
 
 /// The groups to compare. `None` has the nodes without a folder.

@@ -16,6 +16,7 @@ const HARMLESS: &str = "The plan assumes that these filters are harmless, as dec
 const CHANGED_CLUSTERS: &str =
     "These clusters have changed, so their requests can end differently:";
 const OTHER_RESOURCES: &str = "These resources differ, and the plan does not judge their content:";
+const UNFOLLOWED: &str = "The plan covers only a part of the configuration:";
 const DRAINS: &str = "Envoy drains the connections of:";
 const REMEDY: &str = "If you know that the way stays the same, add";
 /// Separates a gap from its remedy.
@@ -89,7 +90,7 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
     lines
 }
 
-pub(super) fn markdown(plan: &Value, findings: &NewFindings) -> String {
+pub(super) fn markdown(plan: &Value, findings: &NewFindings, unfollowed: &[String]) -> String {
     let mut blocks = Vec::new();
     for (title, items) in finding_sections(findings) {
         blocks.extend(markdown_section(&title, &items));
@@ -129,6 +130,8 @@ pub(super) fn markdown(plan: &Value, findings: &NewFindings) -> String {
     for (title, items) in resource_sections(plan) {
         blocks.extend(markdown_section(title, &items));
     }
+    // The reader of a pull request does not see standard error.
+    blocks.extend(markdown_section(UNFOLLOWED, unfollowed));
     blocks.join("\n\n")
 }
 

@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 use super::assumptions::{Assumptions, HarmlessFilters};
 use super::output::{fail, list, text};
 use super::source::{ConfigFiles, place};
+use super::unfollowed::unfollowed_sources;
 use crate::files::FileOptions;
 use crate::findings::some_of;
-use crate::print::say;
+use crate::print::{complain, say};
 use crate::remote::{Remote, RemoteArgs, encode, uncoded};
 use crate::terminal::escape;
 
@@ -108,6 +109,9 @@ fn explanation(args: &RequestArgs) -> Result<Value, String> {
         ),
     };
     let files = ConfigFiles::load(Path::new(path), &args.options)?;
+    if let Some(warning) = unfollowed_sources(Path::new(path), &files) {
+        complain(format_args!("warning: {warning}"));
+    }
     let group = args.group.as_deref();
     ConfigFiles::check_group(&[&files], group)?;
     let folders = files.folders();

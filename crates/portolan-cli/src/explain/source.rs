@@ -66,6 +66,13 @@ impl ConfigFiles {
         }
     }
 
+    pub(super) fn contents(&self) -> Vec<&Content> {
+        match self {
+            Self::Directory(folders) => folders.contents().collect(),
+            Self::File(content, _) => vec![&**content],
+        }
+    }
+
     pub(super) fn folders(&self) -> Vec<&str> {
         match self {
             Self::Directory(folders) => folders.groups().filter_map(|(name, _)| name).collect(),

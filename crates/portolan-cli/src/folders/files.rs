@@ -55,6 +55,7 @@ impl Files {
     /// Takes the files of this scope from `reads`. Returns whether the scope has to be checked again.
     pub(super) fn update(
         &mut self,
+        directory: &Path,
         entries: &Entries,
         reads: &mut Reads,
         proxies: &Proxies,
@@ -76,6 +77,7 @@ impl Files {
             let file = self.files.entry(path.clone()).or_default();
             let is_transient = matches!(read, Some(Err(ReadError::Io { .. })));
             file.entry = (!is_transient).then(|| entry.clone());
+            let relative = path.strip_prefix(directory).unwrap_or(path);
             let problems = match (read, entry) {
                 (Some(Ok(content)), _) if !content.placeholders().is_empty() => {
                     let placeholders = content.placeholders().iter();
@@ -89,7 +91,17 @@ impl Files {
                     has_changed = true;
                     file.take(content, &mut self.layer, proxies)
                 }
-                (Some(Err(error)), _) => findings::of_unreadable(&error),
+                // A file that was valid before belongs to no other tool.
+                (Some(Err(error)), _) if file.content.is_some() => findings::of_unreadable(&error),
+                (Some(Err(error)), _) => findings::of_excludable(&error, relative),
+                (None, Entry::NestedFolder) => {
+                    let found = Found::unreadable("a folder cannot contain other folders");
+                    vec![
+                        found
+                            .in_file(path)
+                            .with_hint(findings::exclude_hint(relative)),
+                    ]
+                }
                 (None, Entry::Unreadable(reason)) => vec![Found::unreadable(reason).in_file(path)],
                 (None, Entry::Skipped(reason)) => {
                     let message = format!("is not served, because {reason}");

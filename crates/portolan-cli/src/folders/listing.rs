@@ -25,6 +25,8 @@ pub(crate) enum Entry {
     File(Stamp),
     /// A file that looks like one with resources, and the reason why it is not read.
     Skipped(&'static str),
+    /// A folder with files in the folder of a group.
+    NestedFolder,
     Unreadable(String),
 }
 
@@ -53,11 +55,11 @@ impl Directory {
             }
             for nested in nested.iter().filter(|nested| self.has_entries(nested)) {
                 let path = self.path.join(nested);
-                let reason = match fs::metadata(&path) {
-                    Ok(_) => "a folder cannot contain other folders".to_owned(),
-                    Err(error) => error.to_string(),
+                let entry = match fs::metadata(&path) {
+                    Ok(_) => Entry::NestedFolder,
+                    Err(error) => Entry::Unreadable(error.to_string()),
                 };
-                entries.insert(path, Entry::Unreadable(reason));
+                entries.insert(path, entry);
             }
             if !entries.is_empty() {
                 listing.insert(Some(folder.to_string_lossy().into_owned()), entries);

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use portolan::consistency::{Checker, Checks, Finding, FindingKind, Policy, Severity};
 use portolan::core::{Name, Snapshot, TypeUrl};
-use portolan_files::{Place, Reader};
+use portolan_files::{Content, Place, Reader};
 
 use self::files::{Files, Reads};
 use self::listing::{Directory, Entry};
@@ -120,6 +120,11 @@ impl Folders {
         &self.directory.path
     }
 
+    /// The last valid content of each file, in all folders.
+    pub(crate) fn contents(&self) -> impl Iterator<Item = &Content> {
+        self.groups().flat_map(|(_, group)| group.files.contents())
+    }
+
     pub(crate) fn list(&self) -> io::Result<Listing> {
         self.directory.list()
     }
@@ -165,7 +170,11 @@ impl Folders {
                 Some(name) => self.folders.entry(name.clone()).or_insert_with(Group::new),
                 None => &mut self.shared,
             };
-            if group.files.update(entries, &mut reads, &self.proxies) || changed.contains(&None) {
+            let directory = &self.directory.path;
+            let has_changed = group
+                .files
+                .update(directory, entries, &mut reads, &self.proxies);
+            if has_changed || changed.contains(&None) {
                 changed.insert(scope.clone());
             }
         }

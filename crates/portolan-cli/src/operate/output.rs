@@ -8,7 +8,7 @@ use portolan::core::internal::text::abbreviate;
 use serde::Serialize;
 
 use crate::print::say;
-use crate::terminal::escape;
+use crate::terminal::{escape, shell_word};
 
 /// The number of characters of a cell, except in the last column.
 const MAX_CELL: usize = 80;
@@ -140,17 +140,7 @@ pub(super) fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// A text as one word for a shell. `None` if it cannot be shown as it is.
+/// Like [`shell_word`], for a line of limited length.
 pub(super) fn quote(text: &str) -> Option<String> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte);
-    // Shells differ in how they read these characters between quotes.
-    let is_safe = escape(text) == text && !text.contains(['\'', '\\']) && text.len() < MAX_LINE / 4;
-    if !is_safe {
-        return None;
-    }
-    Some(if !text.is_empty() && text.bytes().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{text}'")
-    })
+    shell_word(text).filter(|_| text.len() < MAX_LINE / 4)
 }

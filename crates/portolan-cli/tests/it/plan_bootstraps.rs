@@ -98,7 +98,9 @@ fn a_missing_cluster_is_a_warning_until_cds_is_removed() {
             .1
             .starts_with("**After the change")
     );
-    let json: Value = serde_json::from_str(&plan(&sides, "--json").1).unwrap();
+    let (_, text) = plan(&sides, "--json");
+    let (output, _) = text.split_once("\nwarning: ").unwrap();
+    let json: Value = serde_json::from_str(output).unwrap();
     assert_eq!(json["warnings"][0]["kind"], "missing");
     assert_eq!(json["errors"], json!([]));
     assert_eq!(plan(&[sides[1].clone(), without_cds], "").0, 2);
