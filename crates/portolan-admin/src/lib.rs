@@ -43,6 +43,7 @@ mod steering;
 mod time;
 mod token;
 mod type_names;
+mod unmatched_names;
 mod verdict;
 
 /// The version of axum whose `Router` [`Admin::routes`] returns.

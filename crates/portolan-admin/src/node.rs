@@ -7,12 +7,14 @@ use axum::response::{IntoResponse, Response};
 use portolan_core::{Locality, ResourceTypes};
 use portolan_server::{
     DelayedRemoval, DelayedUpdate, EndedStream, HoldingState, Holdings, Method, NodeStatus,
-    RemovalDelay, ResponseStatus, StreamStatus, TypeStatus, XdsServer,
+    RemovalDelay, ResponseStatus, StreamInspection, StreamStatus, TypeStatus, XdsServer,
 };
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::api::{NodeDescription, NodeVerdict, StepAsideJson, TypeVerdictJson};
+use crate::api::{
+    NodeDescription, NodeVerdict, StepAsideJson, TypeVerdictJson, UnmatchedNamesJson,
+};
 use crate::nack::Nack;
 use crate::reply::{Json, Problem};
 use crate::type_names::type_name;
@@ -26,13 +28,13 @@ pub(crate) async fn get(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let status = xds.status();
-    let holdings = timeout(PATIENCE, status.holdings(&id)).await;
-    let holdings = holdings.unwrap_or_default();
+    let inspected = timeout(PATIENCE, status.inspect(&id)).await;
+    let inspected = inspected.unwrap_or_default();
     let connected = status.node(&id);
     // A stream is listed here before it is removed from the node.
     let ended = status.ended_streams(&id);
     let status = match (&connected, ended.last()) {
-        (Some(node), _) => NodeFacts::of(node, &holdings, status.resource_types()),
+        (Some(node), _) => NodeFacts::of(node, &inspected, status.resource_types()),
         (None, Some(last)) => NodeFacts::of_ended(last),
         (None, None) => return Err(Problem::not_found("this node is not connected")),
     };
@@ -60,6 +62,8 @@ struct NodeFacts<'a> {
     #[serde(flatten)]
     verdict: NodeVerdict,
     locality: String,
+    #[serde(flatten)]
+    unmatched: UnmatchedNamesJson,
     streams: Vec<Stream>,
 }
 
@@ -69,20 +73,22 @@ impl<'a> NodeFacts<'a> {
             description: NodeDescription::of_ended(stream),
             verdict: NodeVerdict::of_ended(stream),
             locality: String::new(),
+            unmatched: UnmatchedNamesJson::default(),
             streams: Vec::new(),
         }
     }
 
-    fn of(node: &'a NodeStatus, holdings: &[(u64, Vec<Holdings>)], types: &ResourceTypes) -> Self {
+    fn of(node: &'a NodeStatus, inspected: &[StreamInspection], types: &ResourceTypes) -> Self {
         let stream = |stream: &StreamStatus| {
-            let mut of_streams = holdings.iter();
-            let held = of_streams.find(|(id, _)| *id == stream.info().id());
-            Stream::of(stream, held.map_or(&[], |(_, held)| held), types)
+            let mut of_streams = inspected.iter();
+            let found = of_streams.find(|found| found.stream == stream.info().id());
+            Stream::of(stream, found.map_or(&[], |found| &found.holdings), types)
         };
         Self {
             description: NodeDescription::of(node),
             verdict: NodeVerdict::of_node(node, types),
             locality: locality(node.node().locality()),
+            unmatched: UnmatchedNamesJson::of(node, inspected),
             streams: node.streams().iter().map(stream).collect(),
         }
     }

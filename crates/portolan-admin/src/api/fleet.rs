@@ -139,6 +139,30 @@ impl Attention {
 pub struct NodeStreamsJson {
     pub group: Option<String>,
     pub streams: Vec<StreamTypesJson>,
+    #[serde(flatten)]
+    pub unmatched: UnmatchedNamesJson,
+}
+
+/// The names on which a node and its publication disagree. They change no verdict.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct UnmatchedNamesJson {
+    /// Requested, and not published.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<NameListJson>,
+    /// Published, and not requested.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unrequested: Vec<NameListJson>,
+}
+
+/// The first few of `count` names of one type, and their likely cause.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct NameListJson {
+    #[serde(rename = "type")]
+    pub type_name: String,
+    pub names: Vec<String>,
+    pub count: usize,
+    pub hint: String,
 }
 
 #[derive(Debug, Deserialize)]

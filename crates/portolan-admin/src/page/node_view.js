@@ -66,11 +66,28 @@ function describe(node) {
       ["Locality", node.locality],
       ["Replica", listed?.replica],
     ]),
+    nameLists("Requested, but not published", node.missing),
+    nameLists("Published, but not requested", node.unrequested),
     node.streams.map(stream),
     !listed?.replica && remedies(node),
     ended,
     h("p.dump", h("a", { href: dump }, "Resources that this node was sent"), " (JSON)"),
   ];
+}
+
+function nameLists(title, lists = []) {
+  return lists.length > 0 && h("section", { "data-key": title }, h("h3", title), lists.map(nameList));
+}
+
+function nameList({ type, names, count: total, hint }) {
+  return h(
+    "p",
+    h("b", type),
+    " ",
+    names.map((name, index) => [index > 0 && ", ", h("code.name", name)]),
+    total > names.length && ` and ${total - names.length} more`,
+    `. ${hint}`,
+  );
 }
 
 /** These commands act on the replica of the node. */

@@ -24,3 +24,4 @@ mod replicas;
 mod secrets;
 mod shared_history;
 mod transitions;
+mod unmatched_names;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan::admin::api::{
     CommandRecord, CommandsJson, FleetJson, GroupJson, GroupRolloutJson, GroupsJson, NodeCounts,
     NodeJson, NodeState, PATIENCE, ProblemJson, SharedRolloutJson, SteeredGroupJson, SteeringJson,
-    TypeVerdictJson,
+    TypeVerdictJson, UnmatchedNamesJson,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -28,6 +28,9 @@ pub(super) struct FleetOverview {
     /// Those of the node in `--node`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) types: Vec<TypeVerdictJson>,
+    /// Also of the node in `--node`.
+    #[serde(flatten)]
+    pub(super) unmatched: UnmatchedNamesJson,
     pub(super) state: &'static str,
 }
 
@@ -73,6 +76,7 @@ impl FleetOverview {
             groups: groups.groups,
             commands: commands.log,
             types: Vec::new(),
+            unmatched: UnmatchedNamesJson::default(),
             state: "",
         })
     }

@@ -32,6 +32,7 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
             .into_iter()
             .flat_map(|stream| stream.types)
             .collect();
+        status.unmatched = node.unmatched;
         status.fleet.nodes.retain(|listed| listed.id == **id);
         status.recount();
         group = node.group;

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::time::SystemTime;
 
 use portolan::admin::api::{
-    Attention, NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy, StageJson,
-    TypeVerdictJson,
+    Attention, NameListJson, NodeCounts, NodeJson, NodeRole, NodeState, ProblemJson, Remedy,
+    StageJson, TypeVerdictJson,
 };
 
 use super::Exit;
@@ -44,6 +44,17 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, remote: &
     lines.notes(&status.fleet.notes, now);
     describe_nodes(status, max, now, &mut lines);
     describe_types(&status.types, now, &mut lines);
+    let unmatched = &status.unmatched;
+    describe_names(
+        "Requested, but not published",
+        &unmatched.missing,
+        &mut lines,
+    );
+    describe_names(
+        "Published, but not requested",
+        &unmatched.unrequested,
+        &mut lines,
+    );
     describe_changes(status, max, now, &mut lines);
     lines
 }
@@ -203,6 +214,20 @@ fn state_name(state: NodeState) -> &'static str {
         NodeState::Behind => "behind",
         NodeState::Disconnected => "disconnected",
         NodeState::Latest => "latest",
+    }
+}
+
+fn describe_names(title: &str, lists: &[NameListJson], lines: &mut Lines) {
+    for list in lists {
+        let names = Vec::from_iter(list.names.iter().map(|name| format!("\"{name}\"")));
+        let mut line = format!("{title}: {} {}", list.type_name, names.join(", "));
+        let more = list.count.saturating_sub(names.len());
+        if more > 0 {
+            line += &format!(" and {more} more");
+        }
+        lines.gap();
+        lines.add(line);
+        lines.add(format_args!("  {}", list.hint));
     }
 }
 

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use portolan::build;
 use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
+use portolan_harness::{Delta, connect};
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 
@@ -215,4 +217,31 @@ async fn a_difference_warns_of_a_model_that_may_be_older_than_the_source() {
     write(directory.path(), "all.yaml", &["web", "bad", "new"]);
     let (_, text) = eventually(&url, &["diff", "edge"], "added cluster new");
     assert!(!text.contains("WARNING"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_of_a_node_lists_its_unmatched_names_as_text_and_stays_ok() {
+    let directory = TempDir::new().unwrap();
+    write(
+        directory.path(),
+        "all.yaml",
+        &["a", "b", "c", "d", "e", "f"],
+    );
+    let (server, url) = serve(directory.path(), &[]);
+    let channel = connect(&server.address).await.unwrap();
+    let node = build::node("proxy", "edge");
+    let mut client = Delta::open_as(channel, node, &[]).await.unwrap();
+    client.subscribe(&LISTENER, &["greeter:50051\x1b[2J"]);
+    keep_answering(client);
+    eventually(&url, &["status"], "1 on the latest");
+
+    let text = expect(&url, &["status", "--node", "proxy"], "", 0, "OK.");
+    for part in [
+        r#"Requested, but not published: listener "greeter:50051"#,
+        r#"Published, but not requested: cluster "a", "b", "c", "d", "e" and 1 more"#,
+        "cds_config",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+    assert!(!text.contains('\x1b'), "{text:?}");
 }
