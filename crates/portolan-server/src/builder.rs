@@ -198,7 +198,7 @@ impl XdsServerBuilder {
     ///
     /// | call | the server re-sends | choose it if |
     /// |---|---|---|
-    /// | none | in SotW, listeners, scopes, and clusters with their endpoints. In delta, only scopes, and the clusters and endpoints of an Envoy that was warming | you have no reason for another row |
+    /// | none | in SotW, listeners, scopes, and clusters with their endpoints. In delta, only scopes, the hosts from VHDS of an Envoy with several route configurations, and the clusters and endpoints of an Envoy that was warming | you have no reason for another row |
     /// | `true` | also in delta, all resources | your links can carry that, and a revert must also repair a proxy whose NACK was lost or cut; or you reuse a version for other content |
     /// | `false` | nothing | your links cannot carry the re-send in SotW. Revert a NACKed change before you restart the server |
     ///

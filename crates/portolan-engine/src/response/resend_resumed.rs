@@ -9,7 +9,7 @@
 use alloc::vec::Vec;
 
 use portolan_core::Name;
-use portolan_core::well_known::SCOPED_ROUTE;
+use portolan_core::well_known::{ROUTE, SCOPED_ROUTE, VIRTUAL_HOST};
 
 use crate::Variant;
 use crate::client::{Client, TypeState};
@@ -20,14 +20,14 @@ use crate::client::{Client, TypeState};
 pub enum Claims {
     /// Each claim.
     All,
-    /// The claims that the previous server could not make true after a NACK.
+    /// The claims that the previous server could not make true.
     Doubtful,
 }
 
 impl Client {
     /// Whether the server relies on such claims from an earlier stream.
     pub(crate) fn has_resumed_types(&self, claims: Claims) -> bool {
-        self.types.iter().any(|state| state.relies_on(claims))
+        self.types.iter().any(|state| self.relies_on(state, claims))
     }
 
     /// Re-sends the resumed types that have no response in flight. Returns the approximate number of bytes.
@@ -42,7 +42,7 @@ impl Client {
         }
         let mut due = Vec::new();
         for state in &self.types {
-            if state.relies_on(claims) && state.in_flight.is_settled() {
+            if self.relies_on(state, claims) && state.in_flight.is_settled() {
                 due.push(state.url().clone());
                 // A cluster that turns out to differ warms until its endpoints arrive again (C-260).
                 let child = state.resource_type.resent_child();
@@ -56,22 +56,31 @@ impl Client {
             .filter(|state| due.contains(state.url()));
         due.map(TypeState::resend_all).sum()
     }
+
+    fn relies_on(&self, state: &TypeState, claims: Claims) -> bool {
+        state.is_resumed && (claims == Claims::All || self.has_doubtful_claims(state))
+    }
+
+    fn has_doubtful_claims(&self, state: &TypeState) -> bool {
+        // One version for the whole type cannot describe a partly applied response.
+        let is_sotw = state.subscription.variant() == Variant::Sotw;
+        // The NACK of scopes does not list the invalid ones.
+        let is_scope = *state.url() == SCOPED_ROUTE;
+        // Envoy ACKs and claims the hosts that arrive before their route configuration, but ignores them. That needs a second
+        // route configuration, because Envoy subscribes to hosts only after its first one.
+        let may_have_ignored_hosts =
+            *state.url() == VIRTUAL_HOST && self.has_several_route_configurations();
+        // Envoy withholds the NACK of clusters while one is warming.
+        is_sotw || is_scope || may_have_ignored_hosts || state.was_warming
+    }
+
+    fn has_several_route_configurations(&self) -> bool {
+        let routes = self.position(&ROUTE).map(|at| &self.types[at]);
+        routes.is_some_and(|routes| routes.subscription.len() > 1)
+    }
 }
 
 impl TypeState {
-    fn relies_on(&self, claims: Claims) -> bool {
-        self.is_resumed && (claims == Claims::All || self.has_doubtful_claims())
-    }
-
-    fn has_doubtful_claims(&self) -> bool {
-        // One version for the whole type cannot describe a partly applied response.
-        let is_sotw = self.subscription.variant() == Variant::Sotw;
-        // The NACK of scopes does not list the invalid ones.
-        let is_scope = *self.url() == SCOPED_ROUTE;
-        // Envoy withholds the NACK of clusters while one is warming.
-        is_sotw || is_scope || self.was_warming
-    }
-
     pub(super) fn resend_all(&mut self) -> usize {
         self.is_resumed = false;
         if !self.subscription.names().is_empty() {

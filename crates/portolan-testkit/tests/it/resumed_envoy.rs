@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use portolan_core::Node;
-use portolan_core::well_known::ROUTE;
+use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 use portolan_engine::Claims;
 use portolan_testkit::fixture::{self, Fixture};
-use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource};
+use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 
 use crate::transitions::harness::{inline, publish, routed_to, scope_to, secs, setup};
 
@@ -24,7 +24,7 @@ fn serving(mux: EnvoyMux, resources: Vec<Fixture>) -> (TestSource, Pair<EnvoyCli
 }
 
 /// The type and the content of each response within this time.
-fn responses(pair: &mut Pair<EnvoyClient>, time: Duration) -> Vec<String> {
+fn responses(pair: &mut Pair<impl Client>, time: Duration) -> Vec<String> {
     let before = pair.transcript().lines().len();
     pair.advance(time);
     let mut responses = Vec::new();
@@ -96,6 +96,23 @@ fn c170_the_default_resend_has_only_scopes_and_the_wildcards_of_sotw() {
         pair.connect_to(&source);
         pair.advance(secs(3));
         assert!(!pair.resend_resumed(Claims::Doubtful));
+        assert_eq!(responses(&mut pair, secs(60)), expected);
+    }
+}
+
+#[test]
+fn the_default_resend_has_virtual_hosts_only_beside_several_route_configurations() {
+    for (names, expected) in [(&["r"][..], vec![]), (&["r", "s"], vec!["VHDS [r/shop]"])] {
+        let source = TestSource::new();
+        let host = fixture::virtual_host("r/shop").on_demand(false);
+        source.put([host.clone()]);
+        let mut pair = Pair::open(PlainClient::delta(), &source, envoy_setup());
+        let version = host.build().version().clone();
+        pair.client.subscribe(&ROUTE, names.iter().copied());
+        pair.client
+            .resume(&VIRTUAL_HOST, ["*"], [("r/shop", version.as_str())]);
+        pair.advance(secs(3));
+        pair.resend_resumed(Claims::Doubtful);
         assert_eq!(responses(&mut pair, secs(60)), expected);
     }
 }
