@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portolan_server::transport::{Connection, Connections, Incoming, shutdown_signal};
+#[cfg(unix)]
+use portolan_server::transport::shutdown_signal;
+use portolan_server::transport::{Connection, Connections, Incoming};
 use portolan_server::{Callbacks, CloseReason, StreamInfo, XdsServer};
 use portolan_types::envoy::service::discovery::v3::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use portolan_types::envoy::service::discovery::v3::{DiscoveryRequest, DiscoveryResponse};
