@@ -106,6 +106,8 @@ fn may_require_certificate(validation_context: Body<'_>) -> bool {
         validation::DIRECTORY,
         validation::ONLY_LEAF_CRL,
         validation::DEPTH,
+        // Only gRPC clients implement this field.
+        validation::SYSTEM_ROOTS,
     ];
     let is_option = |number| options.iter().any(|option| option.1 == number);
     !protobuf::fields(validation_context.as_bytes())

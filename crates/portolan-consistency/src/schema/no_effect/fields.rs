@@ -46,7 +46,7 @@ messages! {
     }
     validation "envoy.extensions.transport_sockets.tls.v3.CertificateValidationContext" {
         TRUST_MODE "trust_chain_verification" 10, DIRECTORY "watched_directory" 11, ONLY_LEAF_CRL "only_verify_leaf_cert_crl" 14,
-        DEPTH "max_verify_depth" 16
+        DEPTH "max_verify_depth" 16, SYSTEM_ROOTS "system_root_certs" 17
     }
 
     manager "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager" {

@@ -100,6 +100,7 @@ fn a_required_client_certificate_needs_a_validation_context() {
     for options in [
         "",
         "trust_chain_verification: ACCEPT_UNTRUSTED",
+        "system_root_certs {}",
         r#"watched_directory { path: "/certs" }"#,
         "only_verify_leaf_cert_crl: true max_verify_depth { value: 2 }",
     ] {
