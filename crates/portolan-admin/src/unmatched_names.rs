@@ -15,7 +15,7 @@ const MAX_NAMES: usize = 5;
 /// The number of characters of a name.
 const MAX_NAME_LEN: usize = 256;
 
-const MISSING: &str = "Publish these resources, or correct the names in the resource or bootstrap that refers to them.";
+const MISSING: &str = "Publish these resources, or correct the names in the resource or bootstrap that refers to them. If you have just deleted them, a draining listener still requests them, which is harmless.";
 const MISSING_LISTENER: &str =
     "The target of a gRPC client must be the exact name of a listener, including any port.";
 const OTHER_LISTENER: &str = "The node may need one of these instead.";

@@ -111,7 +111,7 @@ impl ClientLog {
         let remedy = if *type_url == LISTENER {
             "the target of a gRPC client must be the exact name of a listener of its group, including any port"
         } else {
-            "publish these resources for the group, or correct the names in the resource or bootstrap that refers to them"
+            "publish these resources for the group, or correct the names in the resource or bootstrap that refers to them; deleted resources of a draining listener are harmless"
         };
         let type_url = type_url.as_str();
         self.unknown_names.write((type_url, names), |suppressed| {

@@ -77,6 +77,29 @@ impl FirstBytes {
         });
     }
 
+    /// The TLS handshake has failed, because the client offers no HTTP/2 by ALPN. An Envoy cluster with HTTP/1 ends like this.
+    #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
+    pub(super) fn warn_of_missing_http2(&self) {
+        self.warn(HTTP1);
+    }
+
+    fn warn(&self, Mistake { cause, remedy }: Mistake) {
+        let Some(log) = &self.log else {
+            return;
+        };
+        let address = self.peer.map(|peer| peer.ip());
+        let peer = self.peer.map(tracing::field::display);
+        log.write((address, cause), |suppressed| {
+            tracing::warn!(
+                peer,
+                cause,
+                remedy,
+                suppressed,
+                "client uses the wrong protocol"
+            );
+        });
+    }
+
     fn mistake(&self) -> Option<Mistake> {
         let reply = self.reply?;
         let may_have_rejected = match reply {
@@ -101,20 +124,9 @@ impl FirstBytes {
 
 impl Drop for FirstBytes {
     fn drop(&mut self) {
-        let (Some(log), Some(Mistake { cause, remedy })) = (&self.log, self.mistake()) else {
-            return;
-        };
-        let address = self.peer.map(|peer| peer.ip());
-        let peer = self.peer.map(tracing::field::display);
-        log.write((address, cause), |suppressed| {
-            tracing::warn!(
-                peer,
-                cause,
-                remedy,
-                suppressed,
-                "client uses the wrong protocol"
-            );
-        });
+        if let Some(mistake) = self.mistake() {
+            self.warn(mistake);
+        }
     }
 }
 
@@ -163,7 +175,7 @@ struct Mistake {
 
 const HTTP1: Mistake = Mistake {
     cause: "the client sends HTTP/1, but this port serves gRPC, which needs HTTP/2",
-    remedy: "add http2_protocol_options to the xDS cluster in Envoy's bootstrap",
+    remedy: "add http2_protocol_options to the xDS cluster in Envoy's bootstrap; a client with the api_type REST needs a server with REST instead",
 };
 
 const TLS: Mistake = Mistake {

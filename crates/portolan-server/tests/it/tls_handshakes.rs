@@ -165,3 +165,16 @@ async fn a_failed_handshake_is_one_warning_with_the_peer_and_the_cause() {
         assert!(line.contains(part), "{line}");
     }
 }
+
+#[tokio::test]
+async fn the_warning_for_a_client_that_offers_only_http1_has_the_remedy() {
+    let warnings = Warnings::record();
+    let server = Server::start(|serve, _| serve);
+    let client = server.client(&TLS13, "http/1.1", &CertificateParams::default());
+    let mut socket = TcpStream::connect(server.address).await.unwrap();
+    let name = "localhost".try_into().unwrap();
+    client.connect(name, &mut socket).await.unwrap_err();
+    // The server closes a connection after it has logged the failure.
+    let _ = socket.read_to_end(&mut Vec::new()).await;
+    warnings.one_with("http2_protocol_options");
+}

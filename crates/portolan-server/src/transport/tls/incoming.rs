@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use futures_core::Stream;
 use portolan_core::LogLimit;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio_rustls::rustls;
 use tokio_rustls::server::TlsStream;
 
 use super::Tls;
@@ -49,6 +50,12 @@ impl TlsIncoming {
     }
 
     fn log_failure(&self, error: &io::Error, connection: &Connection) {
+        let tls_error = error
+            .get_ref()
+            .and_then(|inner| inner.downcast_ref::<rustls::Error>());
+        if !self.may_serve_http1 && tls_error == Some(&rustls::Error::NoApplicationProtocol) {
+            connection.first_bytes.warn_of_missing_http2();
+        }
         let address = connection.peer();
         let peer = address.map(tracing::field::display);
         let error = LogLimit::cut(error);
