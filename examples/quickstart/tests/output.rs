@@ -8,8 +8,9 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use portolan_harness::Program;
+use portolan_harness::{Program, ensure, eventually, get};
 use tempfile::TempDir;
 
 const QUICKSTART: &str = env!("CARGO_BIN_EXE_quickstart-server");
@@ -97,6 +98,28 @@ fn the_quickstart_publishes_valid_changes_of_its_file_and_reports_invalid_ones()
     assert_eq!(errors.count(), 1, "{:?}", quickstart.seen());
 
     quickstart.interrupt();
+}
+
+#[tokio::test]
+async fn the_fleet_page_shows_an_invalid_file() {
+    let directory = TempDir::new().unwrap();
+    let mut quickstart = start_with_demo_client(&config(&directory, SERVICES));
+    let line = quickstart.expect("the fleet page is at");
+    let page = line.rsplit('/').next().unwrap().parse().unwrap();
+    config(
+        &directory,
+        &SERVICES.replace("service: web", "service: cart"),
+    );
+    let names_the_service = || async move {
+        let fleet = get(page, "/api/v1/fleet").await?.body;
+        ensure(
+            fleet.contains("source_invalid") && fleet.contains("cart"),
+            fleet,
+        )
+    };
+    eventually("the problem", Duration::from_secs(60), names_the_service)
+        .await
+        .unwrap();
 }
 
 /// Starts the quickstart with an invalid file and returns its error.
