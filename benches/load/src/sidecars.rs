@@ -51,8 +51,10 @@ pub enum MeshChange {
     MovedTo(usize),
     /// The removal of the cluster with this number.
     RemovedCluster(usize),
-    /// The listener never changes, so a further response ends a restart: the re-send in SotW, and an empty one in delta.
-    ListenersAfterRestart,
+    /// The listener never changes, so its second copy is part of the re-send after a restart.
+    ResentListener,
+    /// The empty response that a delta sidecar gets after a restart.
+    UnchangedListeners,
 }
 
 /// The responses to all sidecars so far.
@@ -241,8 +243,10 @@ impl Sidecar {
                     self.send(&mut ads, ENDPOINTS, Request::Resubscribe(&clusters))?;
                 }
             } else if TYPES[at] == LISTENER {
-                if !is_first {
-                    changes.push(MeshChange::ListenersAfterRestart);
+                if bodies.is_empty() {
+                    changes.push(MeshChange::UnchangedListeners);
+                } else if !is_first {
+                    changes.push(MeshChange::ResentListener);
                 }
             } else {
                 for body in bodies {

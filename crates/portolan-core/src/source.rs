@@ -99,6 +99,13 @@ pub trait View: Debug + Send {
         self.requested(type_url, !versions.is_empty());
     }
 
+    /// Whether the source chooses a reconnecting client's snapshot by the earlier snapshot that its versions describe. The
+    /// result is the same for the whole stream.
+    #[doc(hidden)]
+    fn recognizes_snapshots(&self) -> bool {
+        false
+    }
+
     /// The stream has sent all responses that it can send for now. Unlike [`settled`](Self::settled), this call does not wait
     /// for the end of a transition. Must not block.
     fn turn_ended(&self, _turn: &TurnEnd<'_>) {}

@@ -90,6 +90,13 @@ impl Session {
         self.client.stream.features = features;
     }
 
+    /// Adapts the session to the source of its view. Call this before the first request.
+    #[doc(hidden)]
+    pub fn adapt_to(&mut self, view: &dyn View) {
+        // After a confirmation, Envoy claims a mix of two snapshots, which such a source would not recognize.
+        self.client.stream.confirms = !view.recognizes_snapshots();
+    }
+
     /// Restores the [unACKed resources](Self::unacked) of the client's previous stream, so that they are sent again. A
     /// reconnecting client names the versions that it ACKed last, though it may have applied a part of later responses. Call
     /// this before the first request.

@@ -186,21 +186,22 @@ impl XdsServerBuilder {
         self
     }
 
-    /// Sets whether the server re-sends all resources or none to an Envoy whose previous stream it does not know. Default: only
-    /// those whose versions are doubtful.
+    /// Sets whether the server re-sends all resources or none to an Envoy whose previous stream it does not know. Default: all
+    /// with rollouts, and otherwise only those whose versions are doubtful.
     ///
     /// That concerns each Envoy after a restart of the server, after a change of replicas, and after 30 s without a stream. The
     /// re-send starts 3 to 10 s after the reconnect, and sends at most 32 MiB a second to all nodes together.
     ///
     /// Envoy applies the valid part of a NACKed response, such as the removal of a listener, and still reports its earlier
     /// versions. If a restarted server publishes those versions again, the node counts as up to date although it lacks the listener.
-    /// In delta, the server that receives the NACK corrects these versions at once.
+    /// In delta, the server that receives the NACK corrects these versions at once. A source with rollouts needs the earlier
+    /// versions to recognize a node's configuration, so its server corrects none.
     ///
     /// | call | the server re-sends | choose it if |
     /// |---|---|---|
-    /// | none | in SotW, listeners, scopes, and clusters with their endpoints. In delta, only scopes, the hosts from VHDS of an Envoy with several route configurations, and the clusters and endpoints of an Envoy that was warming | you have no reason for another row |
-    /// | `true` | also in delta, all resources | your links can carry that, and a revert must also repair a proxy whose NACK was lost or cut; or you reuse a version for other content |
-    /// | `false` | nothing | your links cannot carry the re-send in SotW. Revert a NACKed change before you restart the server |
+    /// | none, without rollouts | in SotW, listeners, scopes, and clusters with their endpoints. In delta, only scopes, the hosts from VHDS of an Envoy with several route configurations, and the clusters and endpoints of an Envoy that was warming | you have no reason for another row |
+    /// | `true`, or none with rollouts | also in delta, all resources | your links can carry that, and a revert must also repair a proxy whose NACK was lost or cut; or you reuse a version for other content |
+    /// | `false` | nothing | your links cannot carry the re-send in SotW or with rollouts. Revert a NACKed change before you restart the server |
     ///
     /// [`SessionConfig::with_resend`] is a different setting, for resources that a connected client waits for.
     pub fn with_resend_after_restart(mut self, on: bool) -> Self {

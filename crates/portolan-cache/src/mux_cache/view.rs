@@ -241,6 +241,11 @@ impl View for MuxView {
         }
     }
 
+    fn recognizes_snapshots(&self) -> bool {
+        let mut parts = self.parts.iter().flatten();
+        parts.any(|part| part.view.recognizes_snapshots())
+    }
+
     fn looks_up(&self, type_url: &TypeUrl) -> bool {
         let parts = self.routes.parts(type_url).iter();
         let mut parts = parts.filter_map(|part| self.parts[*part].as_ref());

@@ -93,6 +93,8 @@ pub(crate) struct Stream {
     pub(crate) variant: Variant,
     pub(crate) scope: Scope,
     pub(crate) features: ClientFeatures,
+    /// Whether a delta Envoy gets [`Confirmations`]. Without them, all its claims are doubtful.
+    pub(crate) confirms: bool,
     pub(crate) config: Arc<SessionConfig>,
 }
 
@@ -103,6 +105,7 @@ impl Client {
                 variant,
                 scope,
                 features: ClientFeatures::default(),
+                confirms: true,
                 config,
             },
             types: Vec::new(),

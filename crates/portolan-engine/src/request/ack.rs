@@ -27,6 +27,7 @@ impl Client {
         let is_safe = self.stream.config.transitions().safe().is_some();
         let max_message = self.stream.config.limits().nack_text();
         let variant = self.stream.variant;
+        let confirms = self.stream.confirms;
         let state = &mut self.types[at];
         let nonce = Nonce::parse(text);
         let mut answered = None;
@@ -45,7 +46,7 @@ impl Client {
                     let blame = if is_safe { Some(&text) } else { None };
                     match variant {
                         Variant::Sotw => state.nacked_sotw(nonce, &text, blame),
-                        Variant::Delta => state.nacked_delta(nonce, &text, blame),
+                        Variant::Delta => state.nacked_delta(nonce, &text, blame, confirms),
                     }
                 }
             };
@@ -276,6 +277,7 @@ impl TypeState {
         nonce: Nonce,
         text: &NackText<'_>,
         blame: Option<&NackText<'_>>,
+        confirms: bool,
     ) -> Option<ResponseId> {
         // The applied resources do not count, or they would look as if a later response had replaced them.
         let sent = self.in_flight.names(nonce)?.clone();
@@ -285,7 +287,9 @@ impl TypeState {
         if nacked.is_heartbeat() {
             self.ttls.require_bodies();
         }
-        self.confirm_applied(&nacked, text);
+        if confirms {
+            self.confirm_applied(&nacked, text);
+        }
         // A rejected listener keeps its old port, which can be the reason to reject another one. So they are re-sent together.
         let may_collide = self.resource_type.draining() == Draining::KeepsVersion
             && blame.is_some_and(NackText::is_envoy_list);

@@ -62,6 +62,10 @@ impl Client {
     }
 
     fn has_doubtful_claims(&self, state: &TypeState) -> bool {
+        // The previous server probably had the same source, and has sent no confirmations either.
+        if !self.stream.confirms {
+            return true;
+        }
         // One version for the whole type cannot describe a partly applied response.
         let is_sotw = state.subscription.variant() == Variant::Sotw;
         // The NACK of scopes does not list the invalid ones.

@@ -20,6 +20,7 @@ pub(crate) struct State {
     pub(crate) panics: bool,
     pub(crate) group: Option<Arc<str>>,
     pub(crate) looks_up: bool,
+    pub(crate) recognizes_snapshots: bool,
     /// The events that views received, in order.
     pub(crate) events: Vec<String>,
     /// The generations on which views settled, in order.
@@ -125,6 +126,10 @@ impl View for TestView {
 
     fn group(&self) -> Option<Arc<str>> {
         self.source.state().group.clone()
+    }
+
+    fn recognizes_snapshots(&self) -> bool {
+        self.source.state().recognizes_snapshots
     }
 
     fn looks_up(&self, _: &TypeUrl) -> bool {

@@ -109,3 +109,18 @@ async fn without_the_full_resend_a_delta_envoy_gets_one_empty_response_and_is_se
         assert_eq!(xds.status().unsettled().count(), 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_source_that_recognizes_snapshots_has_the_full_resend_unless_it_is_turned_off() {
+    let source = TestSource::with_clusters(&[("a", b"1")]);
+    source.state().recognizes_snapshots = true;
+    let builder = || XdsServer::builder(Arc::new(source.clone()));
+
+    let by_default = builder().build();
+    expect_one_resend(&mut resume(&by_default, "envoy").await).await;
+
+    let turned_off = builder().with_resend_after_restart(false).build();
+    let mut client = resume(&turned_off, "envoy").await;
+    expect_empty_response_after_a_second(&mut client).await;
+    client.pass(MINUTE).await;
+}

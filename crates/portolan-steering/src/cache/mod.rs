@@ -193,8 +193,10 @@ impl<H: NodeHash> Source for SteeredCache<H> {
         waker: Waker,
     ) -> Result<Box<dyn View>, StreamError> {
         let (key, inner) = self.reader.open_group(node, peer, waker.clone())?;
-        let stream = Stream::new(node, peer, waker, &self.steering.groups.settings);
-        Ok(Box::new(SteeredView::new(self.lease(&key), stream, inner)))
+        let settings = &self.steering.groups.settings;
+        let stream = Stream::new(node, peer, waker, settings);
+        let view = SteeredView::new(self.lease(&key), stream, inner, settings);
+        Ok(Box::new(view))
     }
 
     fn announce(&self, budget: usize) -> Announced {

@@ -9,6 +9,7 @@ use portolan_core::{
 
 use crate::group::Stream;
 use crate::registry::Lease;
+use crate::settings::Settings;
 
 /// A view of the cache with the snapshot that the group chooses for the stream.
 #[derive(Debug)]
@@ -18,10 +19,16 @@ pub(crate) struct SteeredView {
     inner: RefCell<Box<dyn View>>,
     /// A publisher waits for its model, so the cache only gets a settlement when the stream has the model.
     settlement: Cell<Option<Settlement>>,
+    has_rollouts: bool,
 }
 
 impl SteeredView {
-    pub(crate) fn new(driver: Lease, stream: Stream, inner: Box<dyn View>) -> Self {
+    pub(crate) fn new(
+        driver: Lease,
+        stream: Stream,
+        inner: Box<dyn View>,
+        settings: &Settings,
+    ) -> Self {
         let (id, needs_pass) = driver.group().open(stream);
         if needs_pass {
             driver.wake();
@@ -31,6 +38,7 @@ impl SteeredView {
             id,
             inner: RefCell::new(inner),
             settlement: Cell::new(None),
+            has_rollouts: settings.plan.is_some(),
         }
     }
 
@@ -90,6 +98,11 @@ impl View for SteeredView {
     fn requested_with(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
         let mut group = self.driver.group();
         group.requested(self.id, type_url, Some(versions));
+    }
+
+    fn recognizes_snapshots(&self) -> bool {
+        // Without rollouts, all nodes get the served configuration, whatever they arrive with.
+        self.has_rollouts
     }
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {

@@ -6,7 +6,7 @@ use portolan_core::well_known::{ROUTE, SECRET};
 use portolan_core::{Snapshot, SnapshotWriter};
 use portolan_steering::EventKind::{RolloutCompleted, RolloutFailed, RolloutStarted, StepPassed};
 use portolan_steering::{ConfigId, HoldCause, RolloutPlan, Steering, Step, Until};
-use portolan_testkit::fixture;
+use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup, fixture};
 use tempfile::{TempDir, tempdir};
 
 use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
@@ -87,6 +87,31 @@ async fn nodes_that_arrive_with_an_earlier_configuration_get_the_model_in_steps(
         replica.events(),
         [RolloutStarted, StepPassed, RolloutCompleted]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_nacked_a_part_of_its_clusters_waits_for_its_step() {
+    let valid = || fixture::static_cluster("valid");
+    let other = || fixture::static_cluster("other");
+    let first = with(&model("a"), [valid(), other()]);
+    let partly_invalid = with(&first, [valid().revision(2), other().bad()]);
+    let untested = with(&model("c"), [valid().revision(3), other()]);
+
+    let active = Replica::start(in_steps());
+    active.publish(&first);
+    let client = EnvoyClient::new(EnvoyMux::Delta).with_named_errors(true);
+    let mut fleet = [Pair::open(client, &active.0, Setup::default())];
+    run(&mut fleet, 1).await;
+    // The node is no canary, so only an urgent model reaches it.
+    active.publish(&partly_invalid.urgent());
+    run(&mut fleet, 1).await;
+    assert!(fleet[0].client.clusters()["valid"].contains("rev=2"));
+
+    let replica = standby(&[first, partly_invalid, untested]).await;
+    move_to(&replica, &mut fleet);
+    run(&mut fleet, 5).await;
+    assert_eq!(routes(&fleet), "a");
+    assert_eq!(replica.events(), [RolloutStarted]);
 }
 
 #[tokio::test(start_paused = true)]

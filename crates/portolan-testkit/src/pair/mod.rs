@@ -251,6 +251,7 @@ impl<C: Client> Pair<C> {
         session.restore_unacked(std::mem::take(&mut self.unsettled));
         let mut view = opened.expect("the source of a test serves its node");
         view.wake_selectively();
+        session.adapt_to(&*view);
         self.stream = Some(Stream {
             session,
             view,

@@ -37,7 +37,7 @@ pub(crate) struct Run {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Start,
-    /// Includes the re-send in SotW, and the empty responses in delta.
+    /// Includes the re-send in SotW or with rollouts, and the empty responses in delta.
     Restart,
     Edit,
     Routes,

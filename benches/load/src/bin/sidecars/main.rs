@@ -104,7 +104,7 @@ struct Args {
     /// Leaves out the restart.
     #[arg(long)]
     skip_restart: bool,
-    /// Portolan restarts without the re-send in SotW, as go-control-plane does.
+    /// Portolan restarts without any re-send, as go-control-plane does.
     #[arg(long, conflicts_with = "skip_restart")]
     no_resend: bool,
     /// Also measures an idle second, and endpoint edits during a change of all routes.

@@ -79,10 +79,8 @@ pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<
     let server = Server::start_with(&program, port, &arguments).await?;
     let operator = mesh.load(&server).await?;
     run.reconnect = Some(killed.elapsed());
-    let has_late_responses = !(row.setup.is_go() || (args.sotw && args.no_resend));
-    if has_late_responses {
-        mesh.acked(MeshChange::ListenersAfterRestart, mesh.all)
-            .await?;
+    if let Some(last_response) = end_of_restart(row, args) {
+        mesh.acked(last_response, mesh.all).await?;
     }
     mesh.settle(&server, &operator).await?;
     let time = mesh.sidecars.received().last_ack - killed;
@@ -91,6 +89,18 @@ pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<
     run.after_restart = Some(size(&server, state.path())?);
     operator.stop()?;
     Ok(run)
+}
+
+/// The response that a restarted server sends last, if it follows the changes after a pause.
+fn end_of_restart(row: &Row, args: &Args) -> Option<MeshChange> {
+    if row.setup.is_go() {
+        return None;
+    }
+    let resends_by_default = args.sotw || row.setup.has_rollouts();
+    if resends_by_default && !args.no_resend {
+        return Some(MeshChange::ResentListener);
+    }
+    (!args.sotw).then_some(MeshChange::UnchangedListeners)
 }
 
 fn size(server: &Server, state: &Path) -> Result<Size, Error> {
