@@ -19,6 +19,7 @@ struct State {
     last: Generation,
     events: Vec<String>,
     refuses: bool,
+    recognizes_snapshots: bool,
     views: usize,
     after_load: Hook,
     /// Number of outdated streams.
@@ -55,6 +56,10 @@ impl Own {
 
     pub(super) fn refuse(&self) {
         lock(&self.0).refuses = true;
+    }
+
+    pub(super) fn recognize_snapshots(&self) {
+        lock(&self.0).recognizes_snapshots = true;
     }
 
     pub(super) fn views(&self) -> usize {
@@ -135,6 +140,10 @@ impl View for OwnView {
             hook();
         }
         publication
+    }
+
+    fn recognizes_snapshots(&self) -> bool {
+        lock(&self.0.0).recognizes_snapshots
     }
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {

@@ -151,6 +151,14 @@ fn an_error_of_one_part_ends_the_stream() {
 }
 
 #[test]
+fn snapshots_are_recognized_if_one_part_recognizes_them() {
+    let (_, others, mux) = by_type();
+    assert!(!open(&mux, "n").recognizes_snapshots());
+    others.recognize_snapshots();
+    assert!(open(&mux, "n").recognizes_snapshots());
+}
+
+#[test]
 fn a_label_is_displayed_if_all_parts_have_it() {
     let ([a, b], mux) = union();
     let labelled = |name: &str, label: &str| {
