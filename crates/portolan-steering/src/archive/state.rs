@@ -188,13 +188,21 @@ impl Archive {
         self.forget_answers();
     }
 
-    /// The next write stores the answer. After a restart, the nodes repeat it.
-    pub(crate) fn note_answer(&mut self, config: ConfigId, content: ConfigId, is_nack: bool) {
-        if let Some(answers) = self.answers.iter_mut().find(|known| known.config == config) {
-            answers.has_ack |= !is_nack;
-            answers.has_nack |= is_nack;
-            answers.last_nacked = is_nack.then_some(content).or(answers.last_nacked);
-        }
+    /// A node has answered `content`, which it got for `config`. Returns whether that is news.
+    pub(crate) fn note_answer(
+        &mut self,
+        config: ConfigId,
+        content: ConfigId,
+        is_nack: bool,
+    ) -> bool {
+        let Some(answers) = self.answers.iter_mut().find(|known| known.config == config) else {
+            return false;
+        };
+        let before = *answers;
+        answers.has_ack |= !is_nack;
+        answers.has_nack |= is_nack;
+        answers.last_nacked = is_nack.then_some(content).or(answers.last_nacked);
+        *answers != before
     }
 
     pub(crate) fn answers_to(&self, config: ConfigId) -> Option<&Answers> {

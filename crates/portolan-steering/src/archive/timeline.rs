@@ -19,7 +19,7 @@ pub(crate) struct Period {
 }
 
 /// How the nodes of this replica answered a configuration.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answers {
     pub(crate) config: ConfigId,
     pub(crate) has_ack: bool,

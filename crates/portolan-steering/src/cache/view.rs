@@ -120,9 +120,7 @@ impl View for SteeredView {
     }
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
-        if self.driver.group().turn_ended(self.id, turn) {
-            self.driver.wake();
-        }
+        self.driver.turn_ended(self.id, turn);
         let mut own = *turn;
         own.lacks_model = turn.record.is_some() && !self.driver.group().has_model(self.id);
         self.inner.borrow().turn_ended(&own);

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use portolan_core::internal::lock;
-use portolan_core::{Published, Snapshot};
+use portolan_core::{Published, Snapshot, TurnEnd};
 use tokio::sync::Notify;
 
 use crate::driver::stores::Stores;
@@ -72,6 +72,21 @@ impl Driver {
 
     pub(crate) fn wake(&self) {
         self.needs_pass.notify_one();
+    }
+
+    /// Passes the end of a stream's turn to the group, and signals the work that follows from it.
+    pub(crate) fn turn_ended(&self, stream: u64, turn: &TurnEnd<'_>) {
+        let mut group = self.group();
+        let due_before = group.postponement.due();
+        let needs_pass = group.turn_ended(stream, turn);
+        let has_postponed_write = group.postponement.due() != due_before;
+        drop(group);
+        if needs_pass {
+            self.wake();
+        }
+        if has_postponed_write {
+            self.needs_save.notify_one();
+        }
     }
 
     /// Changes the group, and publishes the result.

@@ -63,7 +63,7 @@ pub(crate) enum Cause {
     Change,
     /// The model has the configuration of the previous write, and the rest of the archive can wait.
     Edit,
-    /// Nothing has changed since the last [`Edit`](Self::Edit), but the rest of the archive is now due.
+    /// The disk has the model already, but the rest of the archive is now due, after an [`Edit`](Self::Edit) or a node's answer.
     Postponed,
 }
 

@@ -20,7 +20,7 @@ fn edited(host: u32) -> Snapshot {
 }
 
 /// The files as a `kill -9` would leave them now.
-fn after_kill(directory: &TempDir) -> TempDir {
+pub(crate) fn after_kill(directory: &TempDir) -> TempDir {
     let copy = tempdir().unwrap();
     for name in ["db", "db-wal"] {
         fs::copy(directory.path().join(name), copy.path().join(name)).unwrap();

@@ -6,6 +6,7 @@ mod bed;
 mod crash;
 mod declared_types;
 mod disk;
+mod disk_answers;
 mod disk_contents;
 mod disk_endpoints;
 mod disk_faults;

@@ -133,6 +133,7 @@ impl Group {
     /// Returns whether the driver has work because of the turn.
     pub(crate) fn turn_ended(&mut self, id: u64, turn: &TurnEnd<'_>) -> bool {
         let state = &mut self.state;
+        let is_live = state.is_live();
         if turn.is_poll {
             state.streams.continue_poll(id);
         }
@@ -160,7 +161,12 @@ impl Group {
             && stream.is_steered()
             && !stream.has_probe
         {
-            archive.note_answer(loaded.origin, loaded.content, is_nacking);
+            let is_news = archive.note_answer(loaded.origin, loaded.content, is_nacking);
+            // A restored group must not write: another process that shares the file may have stored a newer model.
+            if is_news && is_live {
+                self.postponement
+                    .postpone_answer(state.settings.clock.elapsed());
+            }
         }
 
         let content = stream.loaded.as_ref().map(|loaded| loaded.content);

@@ -121,7 +121,7 @@ impl Group {
     }
 
     /// Whether the group follows a shared rollout whose start is on the disk. The record of the fleet has the steps, and a restart takes
-    /// them from there. So each group of a mesh writes a change twice: with its model, and at its end.
+    /// them from there. So a group of a mesh writes a change with its model and at its end, and not after each step.
     fn has_only_unsaved_steps(&self) -> bool {
         let state = &self.state;
         let decisions = state.decisions();
