@@ -10,7 +10,7 @@ use crate::bed::{Envoy, GROUP, Replica, fleet, model, run, with};
 use crate::disk::{on_disk, restored};
 use crate::disk_endpoints::after_kill;
 
-/// What a restarted server knows about a configuration, before any node has reconnected.
+/// The reception of a configuration on a restarted server, before any node has reconnected.
 fn stored_reception(directory: impl AsRef<Path>, id: ConfigId) -> Reception {
     let replica = Replica::start(on_disk(directory));
     let receptions = replica.0.steering().receptions(GROUP);
