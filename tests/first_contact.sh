@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The steps of "Serve a directory" in README.md, with `portolan`, `envoy` and `curl` from the PATH.
+# The steps of "Serve a directory" in docs/guide/files.md, with `portolan`, `envoy` and `curl` from the PATH.
 # PORTOLAN and ENVOY_BIN can name other binaries by their absolute paths.
 # Needs the ports 10000, 18000 and 18001.
 set -euo pipefail
