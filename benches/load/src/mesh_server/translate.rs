@@ -195,6 +195,7 @@ pub(super) fn edit(model: &mut Tables, command: &str) -> Result<(), BoxError> {
             }
         }
         ["endpoints", revision] => set_service(model, EDITED, Some(revision.parse()?)),
+        ["service", index, revision] => set_service(model, index.parse()?, Some(revision.parse()?)),
         ["move", moves] => move_route(model, moves.parse()?, Some(0))?,
         ["move-to-empty", moves] => move_route(model, moves.parse()?, None)?,
         ["fill", moves] => set_service(model, mesh::target_of_move(moves.parse()?), Some(0)),

@@ -97,7 +97,12 @@ fn the_counting_server_reports_the_allocations_of_each_phase() {
 
 #[test]
 fn sotw_sidecars_ack_each_change_of_a_server_with_its_defaults() {
-    let tables = tables(&["--only=defaults", "--quick", "--sotw"]);
+    let tables = tables(&[
+        "--only=defaults",
+        "--quick",
+        "--sotw",
+        "--constant-services=3",
+    ]);
     assert_each_phase_has_a_figure(&tables, "CPU time", 5);
 }
 

@@ -5,8 +5,12 @@
 
 use std::time::{Duration, Instant};
 
+use portolan_load::mesh::MOVED;
 use portolan_load::{Error, Server, Sidecars};
 use tokio::time::sleep_until;
+
+/// The services before this one have a role in the other phases.
+const FIRST_ORDINARY_SERVICE: usize = MOVED + 1;
 
 /// The revision of each edit with its time.
 pub(crate) struct Schedule(Vec<(usize, Instant)>);
@@ -28,16 +32,26 @@ impl Schedule {
 
     /// The Go program has no debounce, and answers a command after its publication. So that it builds up no backlog, a server that
     /// is late only gets the newest of the edits that are due.
-    pub(crate) async fn send_to(&self, server: &Server) -> Result<(), Error> {
+    ///
+    /// With several `services`, the last edit still goes to the usual one, so that its ACKs end the phase.
+    pub(crate) async fn send_to(&self, server: &Server, services: usize) -> Result<(), Error> {
         let mut edits = self.0.iter().peekable();
         while let Some(&(revision, time)) = edits.next() {
             sleep_until(time.into()).await;
             let is_overtaken = edits
                 .peek()
                 .is_some_and(|(_, next)| *next <= Instant::now());
-            if !is_overtaken {
-                server.command(&format!("endpoints {revision}")).await?;
+            if is_overtaken {
+                continue;
             }
+            let is_last = edits.peek().is_none();
+            let command = if services == 1 || is_last {
+                format!("endpoints {revision}")
+            } else {
+                let service = FIRST_ORDINARY_SERVICE + revision % services;
+                format!("service {service} {revision}")
+            };
+            server.command(&command).await?;
         }
         Ok(())
     }

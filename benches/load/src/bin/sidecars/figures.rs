@@ -44,6 +44,8 @@ pub(crate) enum Phase {
     /// Only with rollouts, because the other servers restart in the same way after a stop and after a kill.
     OrderlyRestart,
     Edit,
+    /// The ten minutes after the endpoint edits, in which the store writes the index of each edited group once.
+    LateWrites,
     Routes,
     NewService,
     RouteEdit,
@@ -115,11 +117,12 @@ impl Run {
 
 impl Phase {
     /// The columns of most tables. The constant changes have a table of their own.
-    pub(crate) const COLUMNS: [Self; 9] = [
+    pub(crate) const COLUMNS: [Self; 10] = [
         Self::Start,
         Self::Restart,
         Self::OrderlyRestart,
         Self::Edit,
+        Self::LateWrites,
         Self::Routes,
         Self::NewService,
         Self::RouteEdit,
@@ -133,6 +136,7 @@ impl Phase {
             Self::Restart => "restart",
             Self::OrderlyRestart => "orderly restart",
             Self::Edit => "endpoint edit",
+            Self::LateWrites => "late index writes",
             Self::Routes => "change of all routes",
             Self::NewService => "new service",
             Self::RouteEdit => "edit of one route",

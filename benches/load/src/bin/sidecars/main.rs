@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `load N G S E R` | creates the mesh for N sidecars in groups of G, with S services, revision E of the common and the edited service, and revision R of the routes. For the gateway, the number of edits of one route follows, and then the number of moves, if there were any |
 //! | `endpoints E` | changes the endpoints of the edited service |
+//! | `service S E` | changes the endpoints of the service S; only a `ControlPlane` |
 //! | `routes R` | changes the routes of all groups; with a further word `urgent`, without debounce and rollout |
 //! | `route N` | makes edit N of one route; only for the gateway |
 //! | `move N` | makes move N of one route: adds a cluster, and deletes the previous one; only for the gateway |
@@ -39,6 +40,7 @@ use crate::setup::{Selection, Setup};
 const OTHER_FILES: usize = 200;
 /// Each endpoint edit uses the next port.
 const MAX_EDITS: u32 = 50_000;
+const MAX_CONSTANT_SERVICES: i64 = 1000;
 
 /// Measures a control plane with connected sidecars.
 #[derive(Debug, Parser)]
@@ -89,6 +91,12 @@ struct Args {
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     #[arg(default_value_t = 5, default_value_if("gateway", "true", "10"))]
     rate: u16,
+    /// The edits of that phase go to this number of services in turn. More than 1 needs a row from `defaults` on, and gives no delays.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=MAX_CONSTANT_SERVICES))]
+    constant_services: u16,
+    /// After the endpoint edits, waits ten minutes for the store to write its indexes. Use the row `store`, which is idle otherwise.
+    #[arg(long)]
+    late_writes: bool,
     /// The new services after each start. The server of release 0.1.3 can only add one.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u16).range(..=mesh::MAX_ADDED as i64))]
     new_services: u16,

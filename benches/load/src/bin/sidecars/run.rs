@@ -23,6 +23,10 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(300);
 /// A re-send begins at most this long after a reconnect, unless the server is busy.
 const LATEST_RESEND: Duration = Duration::from_secs(10);
+/// The store writes the index of a group at most this long after an endpoint edit.
+const LATEST_INDEX_WRITE: Duration = Duration::from_secs(600);
+/// The store writes the first ACK of a configuration at most this long afterwards.
+const LATEST_WRITE_OF_ACKS: Duration = Duration::from_secs(60);
 
 pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<Run, Error> {
     let certificates = Certificates::new()?;
@@ -240,13 +244,25 @@ impl<'a> Mesh<'a> {
         operator: &Operator,
         run: &mut Run,
     ) -> Result<(), Error> {
+        if self.args.late_writes {
+            // The write for the last ACKs would otherwise include the edits.
+            sleep(LATEST_WRITE_OF_ACKS).await;
+            self.settle(server, operator).await?;
+        }
         for number in 0..self.args.edits {
             if number > 0 {
-                // The store would otherwise write this edit after the end of its measurement.
-                sleep(self.row.setup.write_delay()).await;
+                sleep(self.row.setup.pause_between_edits()).await;
             }
             let edit = self.phase(Phase::Edit, server, operator, self.edit(server));
             run.costs.push(edit.await?);
+        }
+        if self.args.late_writes {
+            let wait = async {
+                sleep(LATEST_INDEX_WRITE).await;
+                Ok(LATEST_INDEX_WRITE)
+            };
+            let late_writes = self.phase(Phase::LateWrites, server, operator, wait);
+            run.costs.push(late_writes.await?);
         }
         for _ in 0..self.args.route_changes {
             let change = self.change_routes(server, "");
@@ -337,16 +353,19 @@ impl<'a> Mesh<'a> {
         let before = self.read(server).await?;
         let began = Instant::now();
         let schedule = Schedule::new(first..=last, self.args.rate);
-        schedule.send_to(server).await?;
+        let services = usize::from(self.args.constant_services);
+        schedule.send_to(server, services).await?;
         self.acked(MeshChange::Endpoints(EDITED, last), self.subscribers)
             .await?;
         let time = began.elapsed();
-        // The cost includes the postponed writes.
-        sleep(self.row.setup.write_delay()).await;
+        // Up to 0.1.7, the cost thus includes all postponed writes.
+        sleep(self.row.setup.pause_between_edits()).await;
         self.settle(server, operator).await?;
         run.costs
             .push(self.cost(Phase::Constant, server, &before, time).await?);
-        run.constant = schedule.delays(&self.sidecars);
+        if services == 1 {
+            run.constant = schedule.delays(&self.sidecars);
+        }
         Ok(())
     }
 

@@ -87,8 +87,8 @@ impl Setup {
         Duration::from_millis(if self >= Self::Store { 1000 } else { 250 })
     }
 
-    /// The time by which the store can postpone the write of an endpoint edit.
-    pub(crate) fn write_delay(self) -> Duration {
+    /// After this time, an endpoint edit is a lone one for the store. Up to 0.1.7, the store has then written its indexes.
+    pub(crate) fn pause_between_edits(self) -> Duration {
         Duration::from_secs(if self >= Self::Store { 5 } else { 0 })
     }
 

@@ -7,7 +7,7 @@ use crate::setup::Setup;
 /// Prints the medians. The difference between two rows is the cost of a feature.
 pub(crate) fn print(rows: &[Row], args: &Args) {
     let sidecars_in = |row: &Row, phase| match phase {
-        Phase::Edit => args.subscribers(row.setup) as f64,
+        Phase::Edit | Phase::LateWrites => args.subscribers(row.setup) as f64,
         _ => f64::from(args.sidecars),
     };
     phase_table("CPU time, divided by Go's", rows, |row, phase| {
