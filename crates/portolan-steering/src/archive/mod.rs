@@ -26,7 +26,7 @@ pub(crate) use self::decoder::{contents_of, decode_with};
 pub(crate) use self::downgrade::{entry_in_format_1, index_in_format_1};
 pub(crate) use self::encoder::Encoder;
 #[cfg(feature = "disk")]
-pub(crate) use self::lost_contents::without_lost_contents;
+pub(crate) use self::lost_contents::{Reduced, without_lost_contents};
 pub(crate) use self::messages::with_padding;
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::{Archive, Circumstances, SettledNodes};

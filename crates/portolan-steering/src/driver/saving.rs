@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use portolan_core::well_known::ENDPOINT;
 use portolan_core::{Published, Snapshot};
 use tokio::time::sleep;
 
@@ -24,22 +25,24 @@ impl Driver {
             .filter(|_| group.disk_error.is_none());
         let before = group.generation;
         let previous = group.newest_model().map(|model| model.id);
+        let previous_snapshot = group.newest_model().map(|model| model.snapshot.clone());
         let is_first = !group.is_live() && !group.is_staging();
         let is_urgent = snapshot.is_urgent();
-        let id = group.set_model(snapshot, guard, disk.is_some());
+        let id = group.set_model(snapshot.clone(), guard, disk.is_some());
         if !is_first && previous != Some(id) {
             self.stores.has_new_config.store(true, Ordering::Relaxed);
         }
         let mut error = None;
         if let Some(disk) = disk {
+            let keeps_config = !is_first && previous == Some(id);
+            let changes_only_endpoints = keeps_config
+                && previous_snapshot.is_some_and(|old| {
+                    let changed = self.settings.types.others_changed(&snapshot, &old);
+                    changed.iter().all(|url| *url == ENDPOINT)
+                });
             // An urgent model can complete a rollout.
-            let is_edit = !is_first && previous == Some(id) && !is_urgent && !group.is_unsaved;
-            let now = self.settings.clock.elapsed();
-            let cause = if is_edit && group.postponement.try_postpone(now) {
-                Cause::Edit
-            } else {
-                Cause::Change
-            };
+            let is_edit = changes_only_endpoints && !is_urgent && !group.is_unsaved;
+            let cause = if is_edit { Cause::Edit } else { Cause::Change };
             let number = self.save(&mut group, Removal::Unused, cause);
             drop(group);
             disk.wait(&self.receipt, number);
@@ -162,10 +165,11 @@ impl Driver {
             return 0;
         };
         let (number, mut archive) = group.begin_write();
-        if cause != Cause::Edit {
-            group
-                .postponement
-                .archive_written(self.settings.clock.elapsed());
+        let now = self.settings.clock.elapsed();
+        if cause == Cause::Edit {
+            group.postponement.postpone_edit(&self.name, now);
+        } else {
+            group.postponement.archive_written();
         }
         if group.has_ended() {
             // The disk deletes an archive without a model. A restart would otherwise serve the group again.
@@ -178,6 +182,7 @@ impl Driver {
                 secrets: self.stores.secrets,
                 removal,
                 cause,
+                time: now,
                 number,
                 receipt: Arc::clone(&self.receipt),
             },

@@ -50,7 +50,7 @@
 //! | `quarantine/` | searches, votes, and the end of a quarantine |
 //! | `fleet/` | the group in a shared rollout or a rollback of all groups |
 //! | `reports/` | the status, the holds and the warnings |
-//! | `postponement` | the writes of constant endpoint changes, and of the nodes' answers |
+//! | `postponement` | the late writes after endpoint edits, and after the nodes' answers |
 //! | `handover` | the Envoys that need no re-send after an orderly restart |
 //! | `deletions` | the deletion guard for a replica that has not had the served configuration |
 //! | `staging`, `retention`, `restored_rollout` | slow disks; groups without nodes; a rollout from the disk whose nodes do not return |

@@ -1,67 +1,76 @@
-//! Decides when an endpoint edit or a node's answer writes the whole archive of its group.
+//! Decides when the archive of a group is written after an endpoint edit or a node's answer.
 //!
-//! Such a write replaces the index of the whole history, and the endpoints of a mesh change many times a second. So it starts a *pause*
-//! of 5 s. An edit during the pause writes only its endpoints, and the write of the archive is postponed:
+//! Such a write replaces the index of the whole history, and one edit can concern each group of a mesh. So an edit writes only its
+//! endpoints, and the archive follows with the next other write, or after five to ten minutes. For a group that waits seven:
 //!
-//! | second | the publisher changes | the disk gets |
+//! | minute | the publisher changes | the disk gets |
 //! |--:|---|---|
-//! | 0 | endpoints | the archive |
-//! | 1, 2 | endpoints | the endpoints |
-//! | 5 | | the archive |
-//! | 6 | endpoints | the endpoints |
-//! | 7 | a route | the archive |
-//! | 20 | endpoints | the archive |
+//! | 0, 1, 6 | endpoints | the endpoints |
+//! | 7 | | the archive |
+//! | 8 | endpoints | the endpoints |
+//! | 9 | a route | the archive |
+//! | 15 | | nothing |
 //!
 //! The first ACK or NACK of a configuration arrives after the write of that configuration. It waits up to a minute for another write,
 //! so a busy group needs none for it.
 
 use std::time::Duration;
 
-const PAUSE: Duration = Duration::from_secs(5);
+use crate::configuration::digest;
+
+const MIN_EDIT_WAIT: Duration = Duration::from_secs(5 * 60);
+const MAX_EDIT_WAIT: Duration = Duration::from_secs(10 * 60);
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Postponement {
-    end_of_pause: Duration,
-    has_postponed: bool,
-    /// The latest time for the write of the answers that the disk lacks.
-    answers_due: Option<Duration>,
+    /// The latest time for the write of the edits and answers that the index lacks.
+    due: Option<Duration>,
+    has_edit: bool,
 }
 
 impl Postponement {
-    /// Notes an edit. With `false`, the caller must write the archive now.
-    pub(crate) fn try_postpone(&mut self, now: Duration) -> bool {
-        if now < self.end_of_pause {
-            self.has_postponed = true;
-            return true;
+    /// Notes an edit of the group with this name.
+    pub(crate) fn postpone_edit(&mut self, group: &str, now: Duration) {
+        // A later edit cannot be due earlier, so it needs no hash.
+        if !self.has_edit {
+            self.has_edit = true;
+            self.write_by(now + edit_wait(group));
         }
-        self.end_of_pause = now + PAUSE;
-        false
     }
 
     /// Notes an answer that has changed the archive.
     pub(crate) fn postpone_answer(&mut self, now: Duration) {
-        self.answers_due.get_or_insert(now + ANSWER_WAIT);
+        self.write_by(now + ANSWER_WAIT);
     }
 
     /// The time of the postponed write, if there is one.
     pub(crate) fn due(&self) -> Option<Duration> {
-        let edits_due = self.has_postponed.then_some(self.end_of_pause);
-        edits_due.into_iter().chain(self.answers_due).min()
+        self.due
     }
 
     /// Any write of the archive includes the postponed one.
-    pub(crate) fn archive_written(&mut self, now: Duration) {
-        self.answers_due = None;
-        if self.has_postponed {
-            self.has_postponed = false;
-            self.end_of_pause = now + PAUSE;
+    pub(crate) fn archive_written(&mut self) {
+        *self = Self::default();
+    }
+
+    fn write_by(&mut self, time: Duration) {
+        if self.due.is_none_or(|due| time < due) {
+            self.due = Some(time);
         }
     }
 }
 
+/// Differs between the groups, so that those of one edit do not all write at once, and delay the next edit.
+fn edit_wait(group: &str) -> Duration {
+    let range = MAX_EDIT_WAIT.saturating_sub(MIN_EDIT_WAIT).as_secs();
+    MIN_EDIT_WAIT + Duration::from_secs(digest([group]) % range)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]
@@ -70,7 +79,29 @@ mod tests {
         postponement.postpone_answer(Duration::ZERO);
         postponement.postpone_answer(ANSWER_WAIT / 2);
         assert_eq!(postponement.due(), Some(ANSWER_WAIT));
-        postponement.archive_written(ANSWER_WAIT / 2);
+        postponement.archive_written();
         assert_eq!(postponement.due(), None);
+    }
+
+    #[test]
+    fn an_answer_does_not_wait_as_long_as_an_earlier_edit() {
+        let mut postponement = Postponement::default();
+        postponement.postpone_edit("edge", Duration::ZERO);
+        postponement.postpone_answer(Duration::ZERO);
+        assert_eq!(postponement.due(), Some(ANSWER_WAIT));
+    }
+
+    #[test]
+    fn the_groups_of_one_edit_write_at_different_times_within_ten_minutes() {
+        let mut writes_at = BTreeMap::<Duration, usize>::new();
+        for number in 0..2000 {
+            let mut postponement = Postponement::default();
+            postponement.postpone_edit(&format!("sidecar-{number}"), Duration::ZERO);
+            *writes_at.entry(postponement.due().unwrap()).or_default() += 1;
+        }
+        for (time, writes) in writes_at {
+            assert!((MIN_EDIT_WAIT..MAX_EDIT_WAIT).contains(&time), "{time:?}");
+            assert!(writes <= 20, "{writes} writes at {time:?}");
+        }
     }
 }

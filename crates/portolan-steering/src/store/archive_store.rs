@@ -52,6 +52,8 @@ pub(crate) struct Save {
     pub(crate) secrets: Secrets,
     pub(crate) removal: Removal,
     pub(crate) cause: Cause,
+    /// By the clock of the steering.
+    pub(crate) time: Duration,
     pub(crate) number: u64,
     pub(crate) receipt: Arc<Receipt>,
 }
@@ -61,7 +63,7 @@ pub(crate) struct Save {
 pub(crate) enum Cause {
     /// Anything may have changed.
     Change,
-    /// The model has the configuration of the previous write, and the rest of the archive can wait.
+    /// The model differs from that of the previous write only in its endpoints, and the rest of the archive can wait.
     Edit,
     /// The disk has the model already, but the rest of the archive is now due, after an [`Edit`](Self::Edit), a node's answer or a stop.
     Postponed,

@@ -1,8 +1,8 @@
-//! Kills a process that publishes and rolls back without a pause. `PORTOLAN_KILLS` sets how often; the default is 50.
+//! Kills a process that publishes and rolls back, or edits endpoints, without a pause. `PORTOLAN_KILLS` sets how often; the default is 50.
 
 use std::env;
-use std::hash::{BuildHasher, RandomState};
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -10,14 +10,53 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Snapshot, SnapshotWriter};
 use portolan_steering::{ConfigId, Until};
 use portolan_testkit::fixture;
+use tokio::time::sleep;
 
 use crate::bed::{GROUP, Replica, model, routes, run, with};
 use crate::disk::on_disk;
 
-const NAME: &str = "crash::kill_9_loses_no_publication_and_no_rollback";
 /// Set for the process that is killed.
 const DIRECTORY: &str = "PORTOLAN_KILLED_IN";
 const HISTORY: usize = 3;
+/// More than a short overlay has.
+const SERVICES: u32 = 60;
+
+fn kills() -> u32 {
+    let default = portolan_cases::count(50);
+    env::var("PORTOLAN_KILLS").map_or(default, |kills| kills.parse().unwrap())
+}
+
+/// Runs a test in a process of its own, and kills it soon after this number of lines of its log. Returns the whole log.
+fn run_and_kill(
+    test: &str,
+    directory: &Path,
+    count: usize,
+    random: &mut fastrand::Rng,
+) -> Vec<String> {
+    let mut child = Command::new(env::current_exe().unwrap())
+        .args([test, "--exact", "--nocapture"])
+        .env(DIRECTORY, directory)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    let mut log: Vec<_> = lines.by_ref().take(count).collect();
+    std::thread::sleep(Duration::from_micros(random.u64(..5_000)));
+    assert!(child.try_wait().unwrap().is_none(), "{log:?}");
+    child.kill().unwrap();
+    child.wait().unwrap();
+    log.extend(lines);
+    log
+}
+
+/// The number in the last line that starts with this word.
+fn last_number(log: &[String], word: &str) -> Option<u32> {
+    let mut lines = log.iter().rev();
+    lines.find_map(|line| line.strip_prefix(word)?.trim().parse().ok())
+}
 
 /// A publication spans several pages of the database, and every tenth one rewrites the log.
 fn numbered(number: u32) -> Snapshot {
@@ -63,39 +102,15 @@ async fn kill_9_loses_no_publication_and_no_rollback() {
         return publish_until_killed(directory).await;
     }
     let directory = tempfile::tempdir().unwrap();
-    let default = portolan_cases::count(50);
-    let kills = env::var("PORTOLAN_KILLS").map_or(default, |kills| kills.parse().unwrap());
-    let (mut published, mut frozen) = (0, 0);
-    for kill in 0..kills {
-        let mut command = Command::new(env::current_exe().unwrap());
-        command
-            .args([NAME, "--exact", "--nocapture"])
-            .env(DIRECTORY, directory.path());
-        let mut child = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut lines = BufReader::new(child.stderr.take().unwrap())
-            .lines()
-            .map(Result::unwrap);
-        let random = |limit| RandomState::new().hash_one(()) % limit;
-        let count = if kill == 0 { 10 } else { 1 + random(25) };
-        let first: Vec<_> = lines.by_ref().take(count as usize).collect();
-        std::thread::sleep(Duration::from_micros(random(5_000)));
-        assert!(child.try_wait().unwrap().is_none(), "{first:?}");
-        child.kill().unwrap();
-        child.wait().unwrap();
-        for line in first.into_iter().chain(lines) {
-            match line
-                .split_once(' ')
-                .map(|(word, number)| (word, number.parse()))
-            {
-                Some(("published", Ok(number))) => published = number,
-                Some(("frozen", Ok(number))) => frozen = number,
-                _ => {}
-            }
-        }
+    let mut published = 0;
+    let mut frozen = 0;
+    for kill in 0..kills() {
+        let mut random = fastrand::Rng::with_seed(kill.into());
+        let count = if kill == 0 { 10 } else { random.usize(1..=25) };
+        let test = "crash::kill_9_loses_no_publication_and_no_rollback";
+        let log = run_and_kill(test, directory.path(), count, &mut random);
+        published = last_number(&log, "published").unwrap_or(published);
+        frozen = last_number(&log, "frozen").unwrap_or(frozen);
 
         let replica = Replica::start(on_disk(&directory).with_stored_secrets());
         let (number, snapshot) = stored(&replica).expect("the snapshot is readable");
@@ -117,5 +132,73 @@ async fn kill_9_loses_no_publication_and_no_rollback() {
         );
         assert_eq!(replica.status().errors, [""; 0]);
     }
-    println!("{kills} kills during {published} publications");
+    println!("{} kills during {published} publications", kills());
+}
+
+/// The edit with this number gives one service that number as its host. The services take turns.
+fn edit(model: &Snapshot, number: u32) -> Snapshot {
+    let service = format!("s{}", number % SERVICES);
+    with(model, [fixture::endpoints(service, number)])
+}
+
+fn after_edits(last: u32) -> Snapshot {
+    let mut snapshot = model("a");
+    for number in last.saturating_sub(SERVICES)..=last {
+        snapshot = edit(&snapshot, number);
+    }
+    snapshot
+}
+
+fn last_edit_in(snapshot: &Snapshot) -> u32 {
+    let assignments = snapshot.set(&ENDPOINT).unwrap().iter();
+    let hosts = assignments.filter_map(|assignment| {
+        let body = assignment.body();
+        let (_, host) = str::from_utf8(&body).unwrap().rsplit_once("host=")?;
+        host.parse().ok()
+    });
+    hosts.max().unwrap()
+}
+
+async fn edit_until_killed(directory: String) {
+    let replica = Replica::start(on_disk(directory));
+    let stored = replica.0.get(&GROUP.to_owned());
+    let first = stored.map_or(0, |stored| last_edit_in(&stored) + 1);
+    let mut snapshot = after_edits(first);
+    let mut random = fastrand::Rng::with_seed(first.into());
+    for number in first..u32::MAX {
+        snapshot = edit(&snapshot, number);
+        replica.publish(&snapshot);
+        eprintln!("published {number}");
+        // In virtual time. Depending on the pauses, the index is written late, or for a long overlay.
+        sleep(Duration::from_secs(random.u64(..15))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kill_9_loses_no_endpoint_edit() {
+    if let Ok(directory) = env::var(DIRECTORY) {
+        return edit_until_killed(directory).await;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    for kill in 0..kills() {
+        let mut random = fastrand::Rng::with_seed(kill.into());
+        let count = random.usize(1..=80);
+        let test = "crash::kill_9_loses_no_endpoint_edit";
+        let log = run_and_kill(test, directory.path(), count, &mut random);
+        let published = last_number(&log, "published").unwrap();
+
+        let replica = Replica::start(on_disk(&directory));
+        let stored = replica.0.get(&GROUP.to_owned()).unwrap();
+        let last = last_edit_in(&stored);
+        assert!(
+            last >= published,
+            "kill {kill}: {last} instead of {published}"
+        );
+        assert_eq!(
+            stored.version_info(&ENDPOINT),
+            after_edits(last).version_info(&ENDPOINT),
+            "kill {kill}"
+        );
+        assert_eq!(replica.status().errors, [""; 0]);
+    }
 }

@@ -1,4 +1,4 @@
-//! The disk gets each endpoint edit at once, but replaces the index of the group only every 5 s.
+//! The disk gets each endpoint edit at once, but replaces the index of the group only with another write, or after five to ten minutes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,6 +14,9 @@ use tokio::time::sleep;
 
 use crate::bed::{Envoy, GROUP, INLINE_KEY, Replica, fleet, model, run, with};
 use crate::disk::{on_disk, open, restored};
+
+/// The time after an edit by which the index has it.
+const LATEST_INDEX_WRITE: Duration = Duration::from_secs(600);
 
 fn edited(host: u32) -> Snapshot {
     with(&model("a"), [fixture::endpoints("a", host)])
@@ -41,7 +44,7 @@ fn stored_host(directory: &TempDir) -> u32 {
 /// The host that a release without overlays restores.
 fn indexed_host(directory: &TempDir) -> u32 {
     let files = after_kill(directory);
-    execute(&files, "DROP TABLE overlays");
+    execute(&files, "DROP TABLE IF EXISTS overlays");
     stored_host(&files)
 }
 
@@ -62,6 +65,8 @@ async fn with_postponed_edit() -> (TempDir, Replica, Vec<Envoy>) {
     let directory = tempdir().unwrap();
     let (replica, mut fleet) = fleet(on_disk(&directory), 3).await;
     replica.publish(&edited(1));
+    run(&mut fleet, 1).await;
+    sleep(LATEST_INDEX_WRITE).await;
     replica.publish(&edited(2));
     run(&mut fleet, 1).await;
     assert_host(&fleet, 2);
@@ -69,27 +74,70 @@ async fn with_postponed_edit() -> (TempDir, Replica, Vec<Envoy>) {
     (directory, replica, fleet)
 }
 
+/// Starts a server with this model. The function returns the number of writes of its index since.
+async fn counting_index_writes(model: &Snapshot) -> (TempDir, Replica, impl Fn() -> i64 + use<>) {
+    let directory = tempdir().unwrap();
+    let replica = Replica::start(on_disk(&directory));
+    replica.publish(model);
+    run(&mut [], 1).await;
+    let connection = Connection::open(directory.path().join("db")).unwrap();
+    let count_writes = "CREATE TABLE writes (name);
+        CREATE TRIGGER counted AFTER INSERT ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
+    connection.execute_batch(count_writes).unwrap();
+    let index_writes = move || {
+        let count = connection.query_row("SELECT count(*) FROM writes", [], |row| row.get(0));
+        count.unwrap()
+    };
+    (directory, replica, index_writes)
+}
+
 #[tokio::test(start_paused = true)]
-async fn constant_edits_and_repeated_models_replace_the_index_once_in_five_seconds() {
+async fn edits_and_repeated_models_share_one_late_write_of_the_index() {
     for step in [1, 0] {
-        let directory = tempdir().unwrap();
-        let replica = Replica::start(on_disk(&directory));
-        replica.publish(&edited(0));
-        run(&mut [], 1).await;
-        let connection = Connection::open(directory.path().join("db")).unwrap();
-        let count_writes = "CREATE TABLE writes (name);
-            CREATE TRIGGER counted AFTER INSERT ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
-        connection.execute_batch(count_writes).unwrap();
-        for edit in 1..=90 {
+        let (directory, replica, index_writes) = counting_index_writes(&edited(0)).await;
+        for edit in 1..=29 {
             replica.publish(&edited(edit * step));
-            sleep(Duration::from_millis(200)).await;
+            sleep(Duration::from_secs(10)).await;
         }
-        run(&mut [], 30).await;
-        let writes = connection.query_row("SELECT count(*) FROM writes", [], |row| {
-            row.get::<_, i64>(0)
-        });
-        assert_eq!(writes.unwrap(), 5, "at the seconds 0, 5, 10, 15 and 20");
-        assert_eq!(indexed_host(&directory), 90 * step);
+        assert_eq!(index_writes(), 0);
+        sleep(LATEST_INDEX_WRITE - Duration::from_secs(290)).await;
+        assert_eq!(index_writes(), 1);
+        assert_eq!(indexed_host(&directory), 29 * step);
+        sleep(3 * LATEST_INDEX_WRITE).await;
+        assert_eq!(index_writes(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_a_cluster_or_of_the_runtime_includes_the_late_write_and_needs_no_other() {
+    for resource in [fixture::cluster("new"), fixture::runtime("new")] {
+        let (directory, replica, index_writes) = counting_index_writes(&edited(0)).await;
+        replica.publish(&edited(1));
+        replica.publish(&with(&edited(1), [resource]));
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(indexed_host(&directory), 1);
+        let writes = index_writes();
+        sleep(LATEST_INDEX_WRITE).await;
+        assert_eq!(index_writes(), writes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn edits_of_many_services_replace_the_index_after_fifty_but_at_most_every_five_seconds() {
+    for (pause_in_ms, expected) in [(1000, 3), (30, 1)] {
+        let mut model = edited(0);
+        let (directory, replica, index_writes) = counting_index_writes(&model).await;
+        for service in 0..200 {
+            model = with(&model, [fixture::endpoints(format!("s{service}"), 1)]);
+            replica.publish(&model);
+            sleep(Duration::from_millis(pause_in_ms)).await;
+        }
+        assert_eq!(index_writes(), expected, "{pause_in_ms} ms");
+        let stored = restored(after_kill(&directory)).unwrap();
+        assert_eq!(
+            stored.version_info(&ENDPOINT),
+            model.version_info(&ENDPOINT)
+        );
     }
 }
 
@@ -153,7 +201,7 @@ async fn a_postponed_write_does_not_restore_a_cleared_group() {
         replica.publish(&edited(host));
     }
     replica.0.clear(&GROUP.to_owned());
-    run(&mut [], 10).await;
+    sleep(LATEST_INDEX_WRITE).await;
     assert!(restored(&directory).is_none());
 }
 
@@ -182,7 +230,7 @@ async fn a_postponed_write_keeps_the_later_model_of_another_process() {
     let (directory, _first, _fleet) = with_postponed_edit().await;
     let second = Replica::start(on_disk(&directory));
     second.publish(&edited(3));
-    run(&mut [], 10).await;
+    sleep(LATEST_INDEX_WRITE).await;
     assert_eq!(stored_host(&directory), 3);
 }
 
@@ -209,6 +257,61 @@ async fn a_damaged_overlay_costs_only_its_own_endpoints() {
         assert_eq!(stored_host(&files), 1, "{fault}");
         Replica::start(on_disk(&files)).publish(&edited(3));
         assert_eq!(stored_host(&files), 3, "{fault}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_assignment_of_an_overlay_does_not_cost_the_others() {
+    let (directory, replica, _fleet) = with_postponed_edit().await;
+    replica.publish(&with(&edited(2), [fixture::endpoints("other", "marked")]));
+    let files = after_kill(&directory);
+    execute(&files, &damage_content("marked"));
+    assert_eq!(stored_host(&files), 2);
+}
+
+/// A statement that damages the stored resources with this text.
+fn damage_content(text: &str) -> String {
+    format!("UPDATE contents SET data = x'00' WHERE instr(data, CAST('{text}' AS BLOB))")
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_repair_of_an_old_configuration_keeps_the_overlay() {
+    let directory = tempdir().unwrap();
+    let replica = Replica::start(on_disk(&directory));
+    replica.publish(&with(&edited(1), [fixture::static_cluster("marked")]));
+    replica.publish(&edited(1));
+    run(&mut [], 1).await;
+    replica.publish(&edited(2));
+    assert_eq!(indexed_host(&directory), 1);
+
+    let files = after_kill(&directory);
+    execute(&files, &damage_content("marked"));
+    assert_eq!(stored_host(&files), 2);
+    assert!(files.path().join("db.damaged").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_repair_of_a_damaged_page_keeps_the_overlay_unless_that_is_its_page() {
+    let (directory, _killed, _fleet) = with_postponed_edit().await;
+    for (table, host) in [("users", 2), ("overlays", 1)] {
+        let files = after_kill(&directory);
+        let path = files.path().join("db");
+        // Closing this connection moves the write-ahead log into the file.
+        let page: u32 = Connection::open(&path)
+            .unwrap()
+            .query_row(
+                "SELECT rootpage FROM sqlite_master WHERE name = ?",
+                [table],
+                |row| row.get(0),
+            )
+            .unwrap();
+        let mut bytes = fs::read(&path).unwrap();
+        let start = (page as usize - 1) * 4096;
+        bytes[start..start + 4096].fill(0);
+        fs::write(&path, bytes).unwrap();
+
+        assert_eq!(stored_host(&files), host, "{table}");
+        assert!(files.path().join("db.damaged").exists(), "{table}");
     }
 }
 
@@ -259,7 +362,8 @@ async fn the_file_has_each_model_when_its_publication_returns() {
                     directory = after_kill(&directory);
                     replica = start(&directory);
                 }
-                1 | 2 => sleep(Duration::from_millis(random.u64(..6000))).await,
+                1 => sleep(Duration::from_millis(random.u64(..6000))).await,
+                2 => sleep(LATEST_INDEX_WRITE.mul_f32(random.f32())).await,
                 _ => {
                     let group = format!("g{}", random.u8(..2));
                     let model = models

@@ -1,5 +1,7 @@
 //! The rows of a group: a log of encoded sets in `logs`, and an index with a checksum over both in `archives`.
 
+use std::time::Duration;
+
 use portolan_core::{EntryForm, Resource, Snapshot};
 use rusqlite::{Connection, OptionalExtension};
 
@@ -15,6 +17,9 @@ use crate::store::{Cause, Save, StoreError};
 /// the resources that it refers to, because it keeps them in the file.
 const MAX_ENTRIES: usize = 1024;
 const SLACK: usize = 64 << 10;
+/// A [long](overlay::is_long) overlay gives way to a write of the index, but only if the index has this age. Otherwise each of a
+/// series of large edits would write the index.
+const MIN_AGE_OF_INDEX: Duration = Duration::from_secs(5);
 
 /// The log of a group as this process wrote or restored it.
 pub(super) struct Log {
@@ -33,6 +38,8 @@ pub(super) struct Log {
     /// The model in the index that this process has committed, and in the newest index. An overlay needs the former.
     indexed: Option<Snapshot>,
     next_indexed: Option<Snapshot>,
+    /// The [time](Save::time) of the newest index.
+    indexed_at: Duration,
 }
 
 struct Entry {
@@ -63,6 +70,7 @@ impl Log {
             next_checksum: 0,
             indexed: None,
             next_indexed: None,
+            indexed_at: Duration::ZERO,
         }
     }
 
@@ -130,13 +138,17 @@ impl Log {
                 && let Some(checksum) = self.checksum
                 && let Some(ids) = overlay::encode(indexed, model, contents)
             {
-                return overlay::put(statements, group, checksum, &ids);
+                let is_index_recent = save.time < self.indexed_at + MIN_AGE_OF_INDEX;
+                if is_index_recent || !overlay::is_long(&ids) {
+                    return overlay::put(statements, group, checksum, &ids);
+                }
             }
         }
         self.indexed = None;
         overlay::delete(statements, group)?;
         self.write(statements, group, &save.archive, save.secrets, contents)?;
         self.next_indexed = model.cloned();
+        self.indexed_at = save.time;
         Ok(())
     }
 
@@ -249,17 +261,19 @@ pub(super) fn read(statements: &mut Statements<'_>, group: &str) -> rusqlite::Re
     }))
 }
 
-/// Replaces all rows of a group.
+/// Replaces all rows of a group, and returns their checksum.
 pub(super) fn replace(
     transaction: &Connection,
     group: &str,
     entries: &[Vec<u8>],
     index: &[u8],
-) -> rusqlite::Result<()> {
+) -> rusqlite::Result<i64> {
     let statements = &mut Statements::new(transaction);
     delete(statements, group)?;
     append(statements, group, 0, entries.iter())?;
-    put_index(statements, group, link(chain_of(entries), index), index)
+    let checksum = link(chain_of(entries), index);
+    put_index(statements, group, checksum, index)?;
+    Ok(checksum)
 }
 
 /// Adds entries to a log that has `existing` ones.

@@ -17,6 +17,9 @@ use crate::configuration::digest;
 /// The first overlay creates the table, so that a file on a full disk opens without it.
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS overlays (name TEXT PRIMARY KEY, checksum INTEGER NOT NULL, ids BLOB NOT NULL) WITHOUT ROWID";
 
+/// SQLite keeps about 1,000 bytes of such a row in its page, and needs further pages for the rest.
+const MAX_SHORT_IDS: usize = 50;
+
 /// The ids of the assignments that turn the model `indexed` into `model`. `None` if these differ in any other way.
 pub(super) fn encode(
     indexed: &Snapshot,
@@ -43,6 +46,11 @@ pub(super) fn encode(
     Some(ids)
 }
 
+/// Each edit compares and writes all ids again, so a long overlay makes the following edits more expensive than a new index would.
+pub(super) fn is_long(ids: &[u8]) -> bool {
+    ids.len() > MAX_SHORT_IDS * size_of::<ContentId>()
+}
+
 fn is_same_except_endpoints(old: &Snapshot, new: &Snapshot) -> bool {
     for (url, _) in old.sets().chain(new.sets()) {
         let sets = old.set(url).zip(new.set(url));
@@ -65,6 +73,24 @@ pub(super) fn put(
     replace
         .execute((group, checksum_of_row(checksum_of_index, ids), ids))
         .map(drop)
+}
+
+/// The ids of a group's overlay. `None` if it has none that belongs to the index with this checksum.
+pub(super) fn read(
+    statements: &mut Statements<'_>,
+    group: &str,
+    checksum_of_index: i64,
+) -> rusqlite::Result<Option<Vec<u8>>> {
+    if !has_table(statements)? {
+        return Ok(None);
+    }
+    let query = statements.get("SELECT checksum, ids FROM overlays WHERE name = ?")?;
+    let row: Option<(i64, Vec<u8>)> = query.query_row([group], |row| row.try_into()).optional()?;
+    let Some((checksum, ids)) = row else {
+        return Ok(None);
+    };
+    let fits = checksum == checksum_of_row(checksum_of_index, &ids);
+    Ok(fits.then_some(ids))
 }
 
 pub(super) fn delete(statements: &mut Statements<'_>, group: &str) -> rusqlite::Result<()> {
@@ -90,7 +116,7 @@ pub(super) fn used_contents(statements: &mut Statements<'_>) -> rusqlite::Result
     Ok(used)
 }
 
-/// Puts the overlay of a group into its model. An error leaves the archive as it was.
+/// Puts the overlay of a group into its model. After an error, the model still has the readable assignments of the overlay.
 pub(super) fn restore(
     statements: &mut Statements<'_>,
     group: &str,
@@ -98,24 +124,26 @@ pub(super) fn restore(
     archive: &mut Archive,
     reader: &mut ContentReader<'_>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    if !has_table(statements)? {
-        return Ok(());
-    }
-    let query = statements.get("SELECT checksum, ids FROM overlays WHERE name = ?")?;
-    let row: Option<(i64, Vec<u8>)> = query.query_row([group], |row| row.try_into()).optional()?;
-    let (Some((checksum, ids)), Some(model)) = (row, archive.history.last_mut()) else {
+    let ids = read(statements, group, checksum_of_index)?.unwrap_or_default();
+    let Some(model) = archive.history.last_mut() else {
         return Ok(());
     };
-    if ids.is_empty() || checksum != checksum_of_row(checksum_of_index, &ids) {
+    if ids.is_empty() {
         return Ok(());
     }
     let indexed = model.snapshot.set(&ENDPOINT).cloned().unwrap_or_default();
     let mut endpoints = indexed.edit();
+    let mut result = Ok(());
     for id in ContentId::list(&ids) {
-        endpoints.upsert(reader.resource(&ENDPOINT, id)?);
+        match reader.resource(&ENDPOINT, id) {
+            Ok(assignment) => {
+                endpoints.upsert(assignment);
+            }
+            Err(error) => result = Err(error),
+        }
     }
     model.snapshot = model.snapshot.with_sets([(ENDPOINT, endpoints.finish())]);
-    Ok(())
+    result
 }
 
 fn checksum_of_row(checksum_of_index: i64, ids: &[u8]) -> i64 {

@@ -14,8 +14,8 @@ use rusqlite::{Connection, TransactionBehavior};
 use super::check::{Extent, Problem, has_all_contents, intact_rows};
 use super::files::with_suffix;
 use super::statements::Statements;
-use super::{contents, log, salvage, schema};
-use crate::archive::{ContentReader, without_lost_contents};
+use super::{contents, log, overlay, salvage, schema};
+use crate::archive::{ContentReader, Reduced, without_lost_contents};
 
 type Fault = Box<dyn Error + Send + Sync>;
 
@@ -179,10 +179,12 @@ fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
                 without_lost_contents(&rows.entries, &rows.index, &contents.intact, &mut reader)?;
         }
         if let Some(reduced) = reduced {
-            log::replace(&transaction, &group, &reduced.entries, &reduced.index)?;
+            replace_rows(&transaction, &group, &reduced)?;
             remains.reduced_groups += 1;
         } else {
-            log::delete(&mut Statements::new(&transaction), &group)?;
+            let mut statements = Statements::new(&transaction);
+            log::delete(&mut statements, &group)?;
+            overlay::delete(&mut statements, &group)?;
             remains.lost_groups += 1;
         }
     }
@@ -193,6 +195,20 @@ fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
     remains.records = schema::number(&transaction, records)?;
     transaction.commit()?;
     Ok(remains)
+}
+
+/// An overlay belongs to the checksum of its index, so it must be written again with the reduced one.
+fn replace_rows(transaction: &Connection, group: &str, reduced: &Reduced) -> rusqlite::Result<()> {
+    let mut statements = Statements::new(transaction);
+    let mut ids = None;
+    if let Some(checksum) = log::checksum(&mut statements, group)? {
+        ids = salvage::readable_overlay(&mut statements, group, checksum)?;
+    }
+    let checksum = log::replace(transaction, group, &reduced.entries, &reduced.index)?;
+    match ids {
+        Some(ids) => overlay::put(&mut statements, group, checksum, &ids),
+        None => Ok(()),
+    }
 }
 
 impl Remains {

@@ -64,7 +64,7 @@ impl Restoration {
             tracing::warn!(
                 group = LogLimit::cut(group),
                 error = LogLimit::cut(error),
-                "the stored endpoints lack the changes of their last seconds"
+                "some stored endpoints are unreadable, so their clusters have those of up to ten minutes earlier"
             );
         }
         if let Some(log) = log {

@@ -4,6 +4,8 @@ use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Statement};
 
 use super::check::is_damage;
+use super::overlay;
+use super::statements::Statements;
 
 /// Each one has three columns.
 const TABLES: [&str; 4] = ["archives", "logs", "decisions", "contents"];
@@ -27,7 +29,37 @@ pub(super) fn copy_readable_rows(file: &Connection, target: &Connection) -> rusq
             result => result?,
         }
     }
+    copy_overlays(&reading, &writing)?;
     writing.commit()
+}
+
+/// Their table has no row numbers to jump by. So this looks up the overlay of each group whose index `target` has got.
+fn copy_overlays(file: &Connection, target: &Connection) -> rusqlite::Result<()> {
+    let mut select = target.prepare(
+        "SELECT name, checksum FROM archives WHERE typeof(name) = 'text' AND typeof(checksum) = 'integer'",
+    )?;
+    let rows = select.query_map([], |row| row.try_into())?;
+    let indexes: Vec<(String, i64)> = rows.collect::<Result<_, _>>()?;
+    let mut reading = Statements::new(file);
+    let mut writing = Statements::new(target);
+    for (group, checksum) in indexes {
+        if let Some(ids) = readable_overlay(&mut reading, &group, checksum)? {
+            overlay::put(&mut writing, &group, checksum, &ids)?;
+        }
+    }
+    Ok(())
+}
+
+/// Like [`overlay::read`], but a damaged overlay counts as none.
+pub(super) fn readable_overlay(
+    statements: &mut Statements<'_>,
+    group: &str,
+    checksum_of_index: i64,
+) -> rusqlite::Result<Option<Vec<u8>>> {
+    match overlay::read(statements, group, checksum_of_index) {
+        Err(error) if is_damage(&error) => Ok(None),
+        result => result,
+    }
 }
 
 /// Reads forwards up to a damaged page, jumps until it is past that page, and reads backwards to get the rows that it has skipped.

@@ -131,7 +131,7 @@ impl DiskStore {
     }
 
     /// Converts a store to format 1, so that the releases which refuse format 2 can open it. After an orderly stop, nothing is lost.
-    /// After a crash, the endpoints can lose the changes of the last 5 s. The next write of 0.1.3 or later converts the file back.
+    /// After a crash, the endpoints can lose the changes of the last ten minutes. The next write of 0.1.3 or later converts the file back.
     ///
     /// In format 1, each group has a copy of its resources, so the file grows if groups share them. If the disk has no room for
     /// the last step, a part of the converted store stays in the `-wal` file, where each release reads it.

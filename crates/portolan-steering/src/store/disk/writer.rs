@@ -290,6 +290,7 @@ mod tests {
             secrets: Secrets::Omit,
             removal: Removal::Unused,
             cause: Cause::Change,
+            time: Duration::ZERO,
             number: 1,
             receipt: Arc::default(),
         }
