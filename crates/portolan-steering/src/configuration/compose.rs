@@ -1,7 +1,7 @@
 //! Combines a configuration with the other types of the newest snapshot.
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
-use portolan_core::{Name, Reference, References, Resource, Snapshot, Strength, TypeUrl};
+use portolan_core::{Name, References, Resource, Snapshot, Strength, TypeUrl};
 
 use super::set_of;
 use crate::settings::Settings;
@@ -30,35 +30,36 @@ pub(crate) fn compose(
             out.set_label(url, label);
         }
     }
-    let is_abandoned = |reference: &Reference| {
-        let (url, name) = (reference.target(), reference.name());
-        [ENDPOINT, LOCALITY_ENDPOINT, SECRET].contains(url)
-            && model.referrers(references, url, name).next().is_none()
-    };
-    add_missing(&out.build(), differing, earlier, references, is_abandoned)
+    add_abandoned(&out.build(), differing, model, earlier, references)
 }
 
-/// Adds the missing resources that `referrers` need, directly or indirectly, from the first of the `donors` that has them.
-pub(crate) fn add_missing(
+/// Adds the endpoints and secrets that `referrers` need, directly or indirectly, and to which the `model` no longer refers. Each comes
+/// from the first of the `donors` that has it.
+fn add_abandoned(
     snapshot: &Snapshot,
     mut referrers: Vec<Resource>,
+    model: &Snapshot,
     donors: &[&Snapshot],
     references: &dyn References,
-    follows: impl Fn(&Reference) -> bool,
 ) -> Snapshot {
+    let followed_types = [ENDPOINT, LOCALITY_ENDPOINT, SECRET];
     let mut out = snapshot.edit();
     while let Some(referrer) = referrers.pop() {
         for reference in referrer.facts(references).references() {
+            let url = reference.target();
+            let name = reference.name();
+            // This comes first, because a route configuration refers to all its clusters, and each lookup takes time.
+            if !followed_types.contains(url) {
+                continue;
+            }
             let find = |snapshot: &Snapshot| {
-                let found = snapshot
-                    .set(reference.target())?
-                    .identified_by(reference.name());
+                let found = snapshot.set(url)?.identified_by(name);
                 Some(found.cloned().collect::<Vec<_>>()).filter(|found| !found.is_empty())
             };
-            if snapshot.set(reference.target()).is_none()
-                || find(snapshot).is_some()
-                || !follows(reference)
-            {
+            let is_missing = snapshot.set(url).is_some() && find(snapshot).is_none();
+            let is_abandoned =
+                is_missing && model.referrers(references, url, name).next().is_none();
+            if !is_abandoned {
                 continue;
             }
             for resource in donors.iter().copied().find_map(find).unwrap_or_default() {

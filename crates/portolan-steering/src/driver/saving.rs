@@ -131,7 +131,9 @@ impl Driver {
                 }
                 if model != group.archive.model().map(|model| model.snapshot.id()) {
                     self.publish(&mut group);
-                    self.wake();
+                    if group.needs_pass() {
+                        self.wake();
+                    }
                 }
                 let is_failing = group.disk_error.is_some() && !group.is_writing() && retry > now;
                 let deadline = deadline.or_else(|| is_failing.then_some(retry));

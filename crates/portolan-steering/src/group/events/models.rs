@@ -190,7 +190,9 @@ impl Group {
         match self.staging.hurry(current, state.settings.clock.elapsed()) {
             Some(Hurry::Everything(newest)) => self.adopt(&newest),
             Some(Hurry::Endpoints(newest)) => {
-                if let Some(current) = current {
+                if let Some(current) = current
+                    && differ_beyond_config(current, &newest, &state.settings.types)
+                {
                     let old = &current.snapshot;
                     let with_new_endpoints = Config {
                         snapshot: compose(old, &newest.snapshot, &[old], &state.settings),
@@ -302,6 +304,15 @@ impl Group {
             state.decide_on_rollout(model.id, RolloutChange::Complete);
         }
     }
+}
+
+/// Whether the newer model has endpoints, secrets or runtime layers that could go ahead of its configuration.
+fn differ_beyond_config(old: &Config, new: &Config, types: &ConfigTypes) -> bool {
+    let has_other_coverage = old.snapshot.coverage() != new.snapshot.coverage();
+    has_other_coverage
+        || !types
+            .others_changed(&new.snapshot, &old.snapshot)
+            .is_empty()
 }
 
 /// Whether a model may keep the id of the previous one. With an id that its content contradicts, it would count as lost after a restart.
