@@ -19,7 +19,7 @@ use super::stream::{Stream, SubscribedChanges};
 use crate::configuration::ConfigId;
 use crate::rollout::plan::{Canary, RolloutPlan};
 use crate::rollout::{
-    Common, Judge, Outcome, Presence, Report, Rollout, RolloutChange, Subscriber, Tally,
+    Common, Judge, Outcome, Presence, RankedNode, Report, Rollout, RolloutChange, Subscriber, Tally,
 };
 
 /// The ended streams that can wait for a judge, which takes them several times a second.
@@ -182,19 +182,18 @@ impl GroupRollout {
     ) {
         if !state.streams.is_empty() {
             self.update_change(state, rollout.to);
-            for stream in state.streams.iter_mut() {
-                match &self.change {
-                    Some(change) => change.update_subscribed(stream, common),
-                    None => stream.subscribed_changes = None,
-                }
-            }
         }
         let ended = std::mem::take(&mut self.ended);
         let Some(plan) = &state.settings.plan else {
             return;
         };
         for stream in ended {
-            let is_canary = rollout.selects(plan, &stream.node, stream.chosen_in);
+            let node = RankedNode {
+                id: &stream.node,
+                chosen_in: stream.chosen_in,
+                rank: rollout.rank(&stream.node),
+            };
+            let is_canary = rollout.selects(plan, node);
             // The change cannot have crashed a canary that left before it got the change.
             if is_canary && !stream.had_change {
                 continue;
@@ -206,7 +205,14 @@ impl GroupRollout {
             };
             tally.add_ended(stream.node, presence);
         }
-        for stream in state.streams.steered() {
+        for stream in state.streams.iter_mut() {
+            if !stream.is_steered() {
+                continue;
+            }
+            match &self.change {
+                Some(change) => change.update_subscribed(stream, common),
+                None => stream.subscribed_changes = None,
+            }
             add_stream(stream, group, rollout, plan, tally);
         }
     }
@@ -281,8 +287,9 @@ fn add_stream(
         resources: stream.subscribed_changes.map_or(0, |changes| changes.bits),
         is_labelled: stream.chosen_in == Some(rollout.step),
     };
+    let node = stream.ranked_in(rollout);
     let mut presence = Presence {
-        is_canary: rollout.selects(plan, &stream.node, stream.chosen_in),
+        is_canary: rollout.selects(plan, node),
         opened: stream.opened,
         soaks_since: Some(stream.loaded_since),
     };
@@ -292,7 +299,7 @@ fn add_stream(
     }
     if !presence.is_canary {
         tally.add_present(&stream.node, presence);
-        tally.add_other(&subscriber, rollout.rank(&stream.node));
+        tally.add_other(&subscriber, node.rank);
         return;
     }
     let outcome = stream.outcome(rollout.to);

@@ -21,6 +21,6 @@ mod tally;
 mod turnover;
 
 pub(crate) use self::judge::{EXPIRY, Judge, Outlook};
-pub(crate) use self::state::{Report, Rollout, RolloutChange};
+pub(crate) use self::state::{RankedNode, Report, Rollout, RolloutChange};
 pub(crate) use self::tally::{Common, Outcome, Subscriber, Tally};
 pub(crate) use self::turnover::Presence;

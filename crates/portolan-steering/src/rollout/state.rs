@@ -43,6 +43,16 @@ pub(crate) struct Rollout {
     answers: Vec<(u64, Option<String>)>,
 }
 
+/// A node, with all that decides which step of one rollout selects it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RankedNode<'a> {
+    pub(crate) id: &'a str,
+    /// See [`RolloutPlan::chosen_in`].
+    pub(crate) chosen_in: Option<usize>,
+    /// See [`Rollout::rank`].
+    pub(crate) rank: u64,
+}
+
 /// The canaries of a replica.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
@@ -317,50 +327,43 @@ impl Rollout {
         last_error
     }
 
-    /// Whether a node is a canary. See [`RolloutPlan::chosen_in`].
-    pub(crate) fn selects(&self, plan: &RolloutPlan, node: &str, chosen_in: Option<usize>) -> bool {
-        self.selects_in(self.step, plan, node, chosen_in)
+    /// Whether a node is a canary.
+    pub(crate) fn selects(&self, plan: &RolloutPlan, node: RankedNode<'_>) -> bool {
+        self.selects_in(self.step, plan, node)
     }
 
     /// The newest configuration that this rollout or an overtaken one has sent to a node.
-    pub(crate) fn config_of(
-        &self,
-        plan: &RolloutPlan,
-        node: &str,
-        chosen_in: Option<usize>,
-    ) -> Option<ConfigId> {
-        if self.selects(plan, node, chosen_in) {
+    pub(crate) fn config_of(&self, plan: &RolloutPlan, node: RankedNode<'_>) -> Option<ConfigId> {
+        if self.selects(plan, node) {
             return Some(self.to);
         }
         for (config, step) in self.overtaken.iter().rev() {
-            if self.selects_in(*step, plan, node, chosen_in) {
+            if self.selects_in(*step, plan, node) {
                 return Some(*config);
             }
         }
         None
     }
 
-    /// From 0 to 99. It depends on the configuration, so that the same nodes do not bear the risk of every change.
-    pub(crate) fn rank(&self, node: &str) -> u64 {
-        let config = self.ranked_by.unwrap_or(self.to);
-        digest([&config.0.to_le_bytes(), node.as_bytes()]) % 100
+    /// Rollouts for which this is equal give a node the same [rank](Self::rank).
+    pub(crate) fn ranking(&self) -> ConfigId {
+        self.ranked_by.unwrap_or(self.to)
     }
 
-    fn selects_in(
-        &self,
-        step: usize,
-        plan: &RolloutPlan,
-        node: &str,
-        chosen_in: Option<usize>,
-    ) -> bool {
-        let is_labelled = chosen_in.is_some_and(|first| first <= step);
-        let is_drafted = self.drafted.iter().any(|drafted| drafted == node);
+    /// From 0 to 99. It depends on the configuration, so that the same nodes do not bear the risk of every change.
+    pub(crate) fn rank(&self, node: &str) -> u64 {
+        digest([&self.ranking().0.to_le_bytes(), node.as_bytes()]) % 100
+    }
+
+    fn selects_in(&self, step: usize, plan: &RolloutPlan, node: RankedNode<'_>) -> bool {
+        let is_labelled = node.chosen_in.is_some_and(|first| first <= step);
+        let is_drafted = self.drafted.iter().any(|drafted| drafted == node.id);
         if is_labelled || is_drafted {
             return true;
         }
         // A node stays a canary, so the largest share so far counts.
         match plan.through(step).iter().filter_map(Step::share).max() {
-            Some(percent) => self.rank(node) < u64::from(percent),
+            Some(percent) => node.rank < u64::from(percent),
             None => false,
         }
     }

@@ -433,7 +433,7 @@ fn own_canaries(state: &GroupState, rollout: &Rollout) -> Vec<OwnCanary> {
         return canaries;
     };
     for stream in state.streams.steered() {
-        if rollout.selects(plan, &stream.node, stream.chosen_in) {
+        if rollout.selects(plan, stream.ranked_in(rollout)) {
             canaries.push(OwnCanary {
                 outcome: stream.outcome(rollout.to),
                 is_labelled: stream.chosen_in == Some(rollout.step),

@@ -110,7 +110,7 @@ impl Arrivals {
         rollout: &Rollout,
         plan: &RolloutPlan,
     ) -> Option<ConfigId> {
-        let target = rollout.config_of(plan, &stream.node, stream.chosen_in)?;
+        let target = rollout.config_of(plan, stream.ranked_in(rollout))?;
         // The canary has got this target before the restart, and it is still untested. If the canary kept it, it would stay there
         // after the failure of a later rollout.
         let continues_rollout = target == rollout.to && self.restored_target == Some(target);

@@ -154,12 +154,12 @@ fn place(
     let config = match stream.loaded_config() {
         Some(loaded) => loaded,
         // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
-        None => match rollout.config_of(plan, &stream.node, stream.chosen_in) {
+        None => match rollout.config_of(plan, stream.ranked_in(rollout)) {
             Some(assigned) => assigned,
             None => state.served()?,
         },
     };
-    let rank = rollout.rank(&stream.node);
+    let rank = stream.ranked_in(rollout).rank;
     let mut shares = plan.steps.iter().map(Step::share);
     let by_share = shares.position(|share| share.is_some_and(|share| rank < share.into()));
     // A step can draft a node ahead of the plan.

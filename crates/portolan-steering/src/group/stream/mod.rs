@@ -9,6 +9,7 @@ pub(super) mod answer;
 pub(super) mod claims;
 pub(super) mod subscriptions;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::Waker;
@@ -28,7 +29,7 @@ use super::state::variants::Variant;
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{ConfigId, digest, set_of};
 use crate::quarantine::StoredPiece;
-use crate::rollout::Outcome;
+use crate::rollout::{Outcome, RankedNode, Rollout};
 use crate::settings::Settings;
 
 /// Limits for texts from clients that reach the store, in bytes.
@@ -47,6 +48,8 @@ pub(crate) struct Stream {
     pub(in crate::group) client: String,
     /// The first step of the plan that selects the node by its attributes, such as a label.
     pub(in crate::group) chosen_in: Option<usize>,
+    /// The node's rank in the last rollout. Each pass needs it for each stream, and it costs a SHA-256 hash.
+    rank: Cell<Option<KnownRank>>,
     pub(in crate::group) waker: Waker,
     pub(in crate::group) opened: Duration,
     /// Whether the stream is one request of a polling client, and when that request ended.
@@ -113,6 +116,13 @@ pub(crate) enum Kept {
     Unsendable,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct KnownRank {
+    /// See [`Rollout::ranking`].
+    ranking: ConfigId,
+    rank: u64,
+}
+
 /// The changed resources of a rollout to which a client subscribes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SubscribedChanges {
@@ -139,6 +149,7 @@ impl Stream {
             voter: shorten(&(settings.voter)(node, peer), MAX_NAME),
             client: shorten(&client, MAX_NAME / 2),
             chosen_in: settings.plan.as_ref().and_then(|plan| plan.chosen_in(node)),
+            rank: Cell::new(None),
             waker,
             opened: settings.clock.elapsed(),
             is_poll: false,
@@ -207,6 +218,21 @@ impl Stream {
         // An ACK does not cover the added names. A NACK remains one.
         if !change.added.is_empty() && !self.is_nacking() {
             self.answer = None;
+        }
+    }
+
+    /// The node as a rollout sees it.
+    pub(in crate::group) fn ranked_in(&self, rollout: &Rollout) -> RankedNode<'_> {
+        let ranking = rollout.ranking();
+        let rank = match self.rank.get() {
+            Some(known) if known.ranking == ranking => known.rank,
+            _ => rollout.rank(&self.node),
+        };
+        self.rank.set(Some(KnownRank { ranking, rank }));
+        RankedNode {
+            id: &self.node,
+            chosen_in: self.chosen_in,
+            rank,
         }
     }
 

@@ -67,7 +67,7 @@ impl NewNodes {
                 continue;
             };
             // A canary also has the model if the first step was interrupted.
-            let is_canary = rollout.selects(plan, &stream.node, stream.chosen_in);
+            let is_canary = rollout.selects(plan, stream.ranked_in(rollout));
             let shown = if config == self.model && !is_canary {
                 FleetHas::Model
             } else if Some(config) == decisions.base() {
