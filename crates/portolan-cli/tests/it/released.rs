@@ -65,6 +65,7 @@ const LINES: &[&str] = &[
     "plan a b --harmless-filter a",
     "serve dir --resend-after-restart",
     "check a --deny-no-effect",
+    "bootstrap --id n --ca a --follow-renewals b --write-to c",
 ];
 
 /// Lines that also take [`CONNECTION`].
