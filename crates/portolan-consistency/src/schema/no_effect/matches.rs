@@ -202,7 +202,8 @@ fn flaw_of_literal(text: &str) -> Option<PathFlaw> {
 fn flaw_of_regex(pattern: &str) -> Option<PathFlaw> {
     let expr = re2::parse(pattern, Charset::Latin1).ok()?;
     let fits_without = |absent: &[char]| re2::can_start_with(&expr, '/', absent);
-    if fits_without(&['?', '#', ' ']) {
+    // A class such as `\p{Han}` is empty in Latin-1, and then none of these causes would be right.
+    if fits_without(&['?', '#', ' ']) || !re2::can_match(&expr) {
         None
     } else if !fits_without(&[]) {
         Some(PathFlaw::NoSlash)

@@ -17,7 +17,7 @@ mod tree;
 pub(super) use self::charset::Charset;
 pub(super) use self::parse::{Unparsed, parse};
 pub(super) use self::program::size;
-pub(super) use self::start::can_start_with;
+pub(super) use self::start::{can_match, can_start_with};
 pub(super) use self::tree::Expr;
 
 /// The largest regular expression that your Envoys accept, in instructions of RE2's program.

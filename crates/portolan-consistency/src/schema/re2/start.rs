@@ -9,6 +9,11 @@ pub(in crate::schema) fn can_start_with(expr: &Expr, first: char, absent: &[char
     texts(expr, first, absent).start_with_first
 }
 
+/// Whether the expression can match any text. Only the result `false` is certain.
+pub(in crate::schema) fn can_match(expr: &Expr) -> bool {
+    texts(expr, '/', &[]).exist
+}
+
 /// The texts of an expression that have no absent character.
 #[derive(Clone, Copy)]
 struct Texts {

@@ -201,9 +201,27 @@ fn the_slash_in_a_name_is_escaped_unless_the_name_is_an_xdstp_one() {
         with("team/shop", "team%2Fshop"),
         "no route that gRPC can choose",
     );
-    assert_silent(with("team/shop", "shop"));
+    assert_silent(with("team/shop", "team"));
     let federated = "xdstp://a/envoy.config.listener.v3.Listener/shop?k=v";
     assert_found(with(federated, "shop"), "no route that gRPC can choose");
+}
+
+#[test]
+fn a_name_with_a_slash_can_come_from_a_template_unless_a_domain_has_the_whole_name() {
+    let with = |hosts: [String; 2]| [api_listener("clients/shop", RDS), table(&hosts.concat())];
+    let broken = |domain| host(domain, "");
+    let working = |domain| {
+        host(
+            domain,
+            r#"routes { match { prefix: "" } route { cluster: "web" } }"#,
+        )
+    };
+    assert_silent(with([working("shop"), broken("*")]));
+    assert_silent(with([broken("shop"), working("clients%2Fshop")]));
+    assert_found(
+        with([broken("shop"), working("*")]),
+        "no route that gRPC can choose",
+    );
 }
 
 #[test]
@@ -560,6 +578,9 @@ fn rbac_cannot_have_a_condition_or_a_reserved_header() {
     );
     assert_silent(with(&rules(&nested("x-grpc"))));
     assert_silent(with(&format!("shadow_{}", rules("condition {}"))));
+    let config = RBAC.replace("{}", &format!("{{ {} }}", rules("condition {}")));
+    let optional = filter("rbac", &config).replacen('{', "{ is_optional: true", 1);
+    assert_silent([api_listener("shop", &format!("{RDS} {optional}"))]);
 
     let per_route = format!(
         "[@ext.filters.http.rbac.v3.RBACPerRoute] {{ rbac {{ {} }} }}",

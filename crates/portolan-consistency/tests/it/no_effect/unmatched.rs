@@ -65,6 +65,7 @@ fn an_expression_needs_one_branch_that_fits_a_path() {
         assert_found(with_regex(pattern), "needs a ? or a #");
     }
     assert_found(with_regex("/a b"), "needs a space");
+    assert_silent(with_regex(r"/\p{Han}+"));
     for pattern in [
         ".*",
         "a|/b",

@@ -51,7 +51,10 @@ pub(super) fn check_filters(config: Body<'_>, side: Side, place: Place<'_>, faul
             faults.add(place, &field, fault.with_value(name));
         }
         let typed = filter.any(http_filter::CONFIG);
-        if let Some((rbac_filter::TYPE, rules)) = typed {
+        // A client does not read this filter.
+        if side == Side::Server
+            && let Some((rbac_filter::TYPE, rules)) = typed
+        {
             rbac::check(
                 rules,
                 format_args!("{place}http_filters[{at}].rbac."),

@@ -36,8 +36,9 @@ pub(super) struct Table {
 pub(super) struct Client {
     /// In lower case.
     authority: Arc<str>,
-    /// A name with a slash can come from a template in the client's bootstrap, which hides the authority.
-    is_authority_certain: bool,
+    /// A name with a slash can come from a template in the client's bootstrap, such as `clients/%s`. The authority is then most likely
+    /// this last segment.
+    templated_authority: Option<Arc<str>>,
     has_deadline: bool,
 }
 
@@ -101,7 +102,7 @@ impl Table {
         update: &mut Update<'_>,
     ) -> bool {
         self.clients.insert(listener.clone(), client.clone());
-        let Some(at) = self.domains.choose(&client.authority) else {
+        let Some(at) = self.domains.choose_for(client) else {
             return false;
         };
         let before = self.readers(at);
@@ -121,7 +122,7 @@ impl Table {
         let Some(client) = self.clients.remove(listener) else {
             return false;
         };
-        let Some(at) = self.domains.choose(&client.authority) else {
+        let Some(at) = self.domains.choose_for(&client) else {
             return false;
         };
         let before = self.readers(at);
@@ -173,11 +174,11 @@ impl Table {
         let old_domains = std::mem::replace(&mut self.domains, Domains::of(&self.hosts));
         self.choices = vec![Choices::default(); self.hosts.len()];
         for (listener, client) in &self.clients {
-            let chosen = self.domains.choose(&client.authority);
+            let chosen = self.domains.choose_for(client);
             if let Some(at) = chosen {
                 self.choices[at].add(client);
             }
-            if chosen.is_none() || old_domains.choose(&client.authority).is_none() {
+            if chosen.is_none() || old_domains.choose_for(client).is_none() {
                 update.outdated.insert((LISTENER, listener.clone()));
             }
         }
@@ -194,7 +195,7 @@ pub(super) fn check_inline_of_client(
     let hosts = inline_hosts(configuration);
     let domains = Domains::of(&hosts);
     domains.check(client, format_args!("route_config"), faults);
-    let chosen = domains.choose(&client.authority);
+    let chosen = domains.choose_for(client);
     for (at, host) in hosts.iter().enumerate() {
         let has_clients = chosen == Some(at);
         let readers = Readers {
@@ -227,16 +228,18 @@ pub(super) fn check_inline_of_server(
 
 impl Client {
     pub(super) fn new(listener: &str, has_deadline: bool) -> Self {
+        let path = listener.split('?').next().unwrap_or_default();
+        let last_segment = path.rsplit('/').next().unwrap_or_default();
         // gRPC escapes the slashes of a target, so the target in an `xdstp:` name is the last segment.
         let authority = if listener.starts_with("xdstp:") {
-            let path = listener.split('?').next().unwrap_or_default();
-            path.rsplit('/').next().unwrap_or_default().to_owned()
+            last_segment.to_owned()
         } else {
             listener.replace('/', "%2F")
         };
+        let has_slash = listener.contains('/');
         Self {
             authority: authority.to_ascii_lowercase().into(),
-            is_authority_certain: !listener.contains('/'),
+            templated_authority: has_slash.then(|| last_segment.to_ascii_lowercase().into()),
             has_deadline,
         }
     }
@@ -273,6 +276,17 @@ impl Domains {
         domains
     }
 
+    /// Only a domain can show whether the name of the listener is from a template. Its whole name is the better evidence.
+    fn choose_for(&self, client: &Client) -> Option<usize> {
+        if !self.exact.contains_key(&client.authority)
+            && let Some(templated) = &client.templated_authority
+            && let Some(at) = self.exact.get(templated)
+        {
+            return Some(*at);
+        }
+        self.choose(&client.authority)
+    }
+
     /// An exact domain wins, then the longest suffix, then the longest prefix. A star stands for at least one character.
     fn choose(&self, authority: &str) -> Option<usize> {
         let cuts = authority.char_indices().map(|(at, _)| at);
@@ -287,7 +301,8 @@ impl Domains {
 
     /// A client looks for the whole target, whatever `ignore_port_in_host_matching` says (gRFC A27).
     fn check(&self, client: &Client, owner: std::fmt::Arguments<'_>, faults: &mut Faults) {
-        if !client.is_authority_certain || self.choose(&client.authority).is_some() {
+        let is_authority_certain = client.templated_authority.is_none();
+        if !is_authority_certain || self.choose_for(client).is_some() {
             return;
         }
         let mut says = format!("matches no domain of {owner}, so each gRPC call fails");
