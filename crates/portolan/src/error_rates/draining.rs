@@ -19,29 +19,34 @@ use tokio::time::Instant;
 
 use super::{Call, ErrorRateCheck, Side, Unhealthy};
 
-/// For how long a pod can drain after the start of its successor, in [longest waits](ErrorRateCheck::with_max_wait).
-const DRAIN_IN_WAITS: u32 = 2;
-
 impl ErrorRateCheck {
-    /// The verdict on these reports, or on later ones if a draining pod can explain it.
+    /// The verdict on these reports, or on later ones if a draining pod can explain it. The call has waited for them since `started`.
     pub(super) async fn conclude(
         &self,
         call: &Call<'_>,
         first: &[Side; 2],
         usual: &HashMap<&str, f64>,
+        started: Instant,
     ) -> Result<(), String> {
         let reason = match self.judge(call, first, usual) {
             Ok(()) => return Ok(()),
             Err(Unhealthy::Other(reason)) => return Err(reason),
             Err(Unhealthy::FewRequests(reason)) => reason,
         };
-        let max_drain = self.max_wait.saturating_mul(DRAIN_IN_WAITS);
         // A successor can have joined before the judgement that has just ended.
-        let lately = max_drain.saturating_add(self.max_wait);
+        let lately = self.max_wait.saturating_mul(3);
         let successors = || lock(&self.shared.history).joined_after(call.canaries, lately);
         if successors() == 0 {
             return Err(reason);
         }
+        // A change can also silence only some canaries. A join in these very seconds makes that unlikely, and justifies a longer wait.
+        let has_just_joined =
+            lock(&self.shared.history).joined_after(call.canaries, started.elapsed()) > 0;
+        let max_drain = if has_just_joined {
+            self.max_wait.saturating_mul(2)
+        } else {
+            self.max_wait
+        };
         let began = Instant::now();
         loop {
             let mut sides = self.collect([call.canaries, call.others]).await;

@@ -76,8 +76,8 @@ const SHARE_EVERY: Duration = Duration::from_secs(2);
 /// Each call takes two intervals of the reports, and at most the [longest wait](Self::with_max_wait). Clones share the reports.
 ///
 /// A replaced pod stays connected without requests while it drains. So if only requests are missing, and a node has joined lately, a
-/// call judges once more before it fails. While the other canaries pass, it waits for the silent ones to leave, up to twice the longest
-/// wait.
+/// call judges once more before it fails. While the other canaries pass, it waits for the silent ones to leave, up to the longest wait.
+/// It waits twice as long if the node has joined during the call.
 ///
 /// If the replicas of a [`ControlPlane`](crate::ControlPlane) share their decisions, the other nodes include those of all replicas. A call
 /// can then take 4 s longer. Each node must send its load reports to the replica that has its xDS stream.
@@ -246,6 +246,7 @@ impl ErrorRateCheck {
         let Some(exchange) = exchange else {
             return self.compare(rollout, &canary.nodes, &canary.others).await;
         };
+        let started = Instant::now();
         let (sides, usual) = self.observe(&canary.nodes, &canary.others).await?;
         let call = Call {
             rollout,
@@ -267,7 +268,7 @@ impl ErrorRateCheck {
             // A backend may have begun to fail for all nodes, which the sums of other replicas show later.
             sleep(2 * SHARE_EVERY).await;
         }
-        self.conclude(&call, &sides, &usual).await
+        self.conclude(&call, &sides, &usual, started).await
     }
 
     /// The check without other replicas. The lists of nodes are sorted.
@@ -277,6 +278,7 @@ impl ErrorRateCheck {
         canaries: &[String],
         others: &[String],
     ) -> Result<(), String> {
+        let started = Instant::now();
         let (sides, usual) = self.observe(canaries, others).await?;
         let call = Call {
             rollout,
@@ -284,7 +286,7 @@ impl ErrorRateCheck {
             others,
             elsewhere: &Vec::new,
         };
-        self.conclude(&call, &sides, &usual).await
+        self.conclude(&call, &sides, &usual, started).await
     }
 
     /// The next reports of the canaries and the other nodes, and the usual rate of each node.

@@ -177,15 +177,19 @@ async fn a_canary_is_measured_by_its_usual_share_of_the_traffic() {
     }
 }
 
-/// The nodes `000` and `001` are canaries, and three other nodes keep their 1,000 requests. With `has_joined`, `001` is new. `canaries`
-/// has their requests at each second of the call. Returns the result, and the seconds of the call.
+const REPORTS: usize = 12;
+
+/// The nodes `000` and `001` are canaries, and three other nodes keep their 1,000 requests. Before the call, the others have sent
+/// [`REPORTS`] reports, and `001` the last `reports_of_second` ones. `canaries` has their requests at each second of the call.
+/// Returns the result, and the seconds of the call.
 async fn call_after_join(
-    has_joined: bool,
+    reports_of_second: usize,
     canaries: impl Fn(u64) -> [Option<u64>; 2],
 ) -> (Result<(), String>, u64) {
     let check = ErrorRateCheck::new();
-    for _ in 0..12 {
-        for node in (0..5).filter(|node| !(has_joined && *node == 1)) {
+    for report in 0..REPORTS {
+        let has_second = report + reports_of_second >= REPORTS;
+        for node in (0..5).filter(|node| has_second || *node != 1) {
             let usual = plain(1000, 0).unwrap();
             check.shared.add(sample(&format!("{node:03}"), &usual));
         }
@@ -204,7 +208,7 @@ async fn call_after_join(
 async fn a_canary_that_drains_beside_its_successor_passes_when_it_has_left() {
     for drain in [10, 45, 60] {
         let canaries = |second| [(second < drain).then_some(20), Some(1000)];
-        let (result, seconds) = call_after_join(true, canaries).await;
+        let (result, seconds) = call_after_join(0, canaries).await;
         assert_eq!(result, Ok(()), "{drain} s");
         assert!(seconds >= drain, "{seconds} s");
     }
@@ -213,25 +217,26 @@ async fn a_canary_that_drains_beside_its_successor_passes_when_it_has_left() {
 #[tokio::test(start_paused = true)]
 async fn missing_requests_fail_the_check_unless_a_replaced_canary_leaves() {
     // Without a successor, the first judgement takes 30 s if there are no requests, and otherwise 10 s.
-    for (has_joined, canaries, latest) in [
-        (false, [0, 0], 30),
-        (false, [0, 300], 10),
-        (true, [0, 0], 60),
-        (true, [0, 100], 20),
-        (true, [300, 1000], 20),
-        (true, [0, 1000], 70),
+    for (reports, canaries, latest) in [
+        (REPORTS, [0, 0], 30),
+        (REPORTS, [0, 300], 10),
+        (0, [0, 0], 60),
+        (0, [0, 100], 20),
+        (0, [300, 1000], 20),
+        (0, [0, 1000], 70),
+        (3, [0, 1000], 40),
     ] {
-        let (result, seconds) = call_after_join(has_joined, |_| canaries.map(Some)).await;
+        let (result, seconds) = call_after_join(reports, |_| canaries.map(Some)).await;
         let error = result.expect_err("requests are missing");
         assert!(error.contains("upstream requests"), "{error}");
-        assert_eq!(seconds, latest, "{has_joined} {canaries:?}");
+        assert_eq!(seconds, latest, "{reports} {canaries:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_join_gives_canaries_that_stay_no_second_chance() {
     let canaries = |second| [Some(if second < 10 { 0 } else { 1000 }), Some(1000)];
-    assert!(call_after_join(true, canaries).await.0.is_err());
+    assert!(call_after_join(0, canaries).await.0.is_err());
 }
 
 /// SplitMix64.
