@@ -172,6 +172,20 @@ async fn an_interrupted_change_is_a_doubtful_target_while_only_canaries_have_ret
 }
 
 #[tokio::test(start_paused = true)]
+async fn canaries_that_return_with_an_interrupted_change_do_not_obtain_it_for_new_nodes() {
+    let (directory, replica, mut fleet) = deployed().await;
+    replica.publish(&model("b"));
+    run(&mut fleet, 2).await;
+    let replica = redeploy(&directory, replica, &mut fleet, &model("c")).await;
+    move_to(&replica, &mut fleet[..3]);
+    run(&mut fleet, 1).await;
+    assert_eq!(route_of_new_node(&replica).await, "c");
+    move_to(&replica, &mut fleet[3..]);
+    run(&mut fleet, 1).await;
+    assert_eq!(route_of_new_node(&replica).await, "a");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_that_was_overtaken_before_a_deployment_does_not_become_its_base() {
     let (directory, replica, mut fleet) = deployed().await;
     for change in [model("b"), invalid("c")] {

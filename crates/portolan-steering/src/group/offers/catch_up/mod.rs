@@ -80,7 +80,7 @@ impl CatchUp {
             examine_anew(state);
         }
         if let Some(new_nodes) = &mut self.new_nodes {
-            new_nodes.examine(state);
+            new_nodes.examine(state, &self.base);
         }
         for stream in state.streams.iter_mut() {
             stream.is_examined |= stream.is_ready_for_examination();

@@ -5,6 +5,7 @@
 //! A standby also has `v2`, which has passed its rollout on the active replica. After a failover, one node that was away arrives with
 //! `v1`, and the others with `v2`. Here a new pod must get `v2`, because `v1` may lead to backends that no longer exist.
 
+use super::base::Base;
 use super::difference::Difference;
 use crate::configuration::ConfigId;
 use crate::group::state::GroupState;
@@ -54,7 +55,7 @@ impl NewNodes {
     }
 
     /// Reads the streams that are ready for an examination.
-    pub(super) fn examine(&mut self, state: &GroupState) {
+    pub(super) fn examine(&mut self, state: &GroupState, base: &Base) {
         let decisions = state.decisions();
         let (Some(rollout), Some(plan)) = (decisions.rollout(), &state.settings.plan) else {
             return;
@@ -68,9 +69,11 @@ impl NewNodes {
             };
             // A canary also has the model if the first step was interrupted.
             let is_canary = rollout.selects(plan, stream.ranked_in(rollout));
+            // It has the base if the rollout of the base was interrupted, and the model may be the correction of that change.
+            let may_have_untested_base = is_canary && base.is_in_doubt(config);
             let shown = if config == self.model && !is_canary {
                 FleetHas::Model
-            } else if Some(config) == decisions.base() {
+            } else if Some(config) == decisions.base() && !may_have_untested_base {
                 FleetHas::Base
             } else {
                 continue;
