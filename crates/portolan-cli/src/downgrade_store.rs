@@ -12,7 +12,7 @@ use crate::print::{complain, say};
 /// Stop the control plane first. The store keeps its snapshots, histories, rollbacks and quarantines. If the command fails or is
 /// interrupted, the store stays as it was.
 ///
-/// After a crash of the control plane, the converted store can lack the endpoint edits of the last ten minutes. To keep them, start this version, let it read its source, and stop it with SIGTERM.
+/// After a crash of the control plane, the converted store can lack the endpoint edits of the last ten minutes. To keep them, start this version, wait until a proxy of each group has its configuration from the source, and stop it with SIGTERM.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The file of `serve --store`, or of a program's `DiskStore`.

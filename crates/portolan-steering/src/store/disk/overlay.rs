@@ -20,6 +20,14 @@ const TABLE: &str = "CREATE TABLE IF NOT EXISTS overlays (name TEXT PRIMARY KEY,
 /// SQLite keeps about 1,000 bytes of such a row in its page, and needs further pages for the rest.
 const MAX_SHORT_IDS: usize = 50;
 
+/// The row of a group.
+pub(super) enum Stored {
+    Nothing,
+    /// The row is damaged, or belongs to an earlier index.
+    WrongChecksum,
+    Ids(Vec<u8>),
+}
+
 /// The ids of the assignments that turn the model `indexed` into `model`. `None` if these differ in any other way.
 pub(super) fn encode(
     indexed: &Snapshot,
@@ -75,22 +83,23 @@ pub(super) fn put(
         .map(drop)
 }
 
-/// The ids of a group's overlay. `None` if it has none that belongs to the index with this checksum.
 pub(super) fn read(
     statements: &mut Statements<'_>,
     group: &str,
     checksum_of_index: i64,
-) -> rusqlite::Result<Option<Vec<u8>>> {
+) -> rusqlite::Result<Stored> {
     if !has_table(statements)? {
-        return Ok(None);
+        return Ok(Stored::Nothing);
     }
     let query = statements.get("SELECT checksum, ids FROM overlays WHERE name = ?")?;
     let row: Option<(i64, Vec<u8>)> = query.query_row([group], |row| row.try_into()).optional()?;
     let Some((checksum, ids)) = row else {
-        return Ok(None);
+        return Ok(Stored::Nothing);
     };
-    let fits = checksum == checksum_of_row(checksum_of_index, &ids);
-    Ok(fits.then_some(ids))
+    if checksum != checksum_of_row(checksum_of_index, &ids) {
+        return Ok(Stored::WrongChecksum);
+    }
+    Ok(Stored::Ids(ids))
 }
 
 pub(super) fn delete(statements: &mut Statements<'_>, group: &str) -> rusqlite::Result<()> {
@@ -124,7 +133,16 @@ pub(super) fn restore(
     archive: &mut Archive,
     reader: &mut ContentReader<'_>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let ids = read(statements, group, checksum_of_index)?.unwrap_or_default();
+    let ids = match read(statements, group, checksum_of_index)? {
+        Stored::Nothing => return Ok(()),
+        Stored::WrongChecksum => {
+            return Err(
+                "their row is damaged, or a release before 0.1.5 has written the group since"
+                    .into(),
+            );
+        }
+        Stored::Ids(ids) => ids,
+    };
     let Some(model) = archive.history.last_mut() else {
         return Ok(());
     };
@@ -154,4 +172,27 @@ fn has_table(statements: &mut Statements<'_>) -> rusqlite::Result<bool> {
     statements
         .get("SELECT 1 FROM sqlite_master WHERE name = 'overlays'")?
         .exists([])
+}
+
+#[cfg(test)]
+mod tests {
+    use rusqlite::Connection;
+
+    use super::*;
+
+    #[test]
+    fn only_a_row_with_a_wrong_checksum_is_an_error() {
+        let connection = Connection::open_in_memory().unwrap();
+        let mut statements = Statements::new(&connection);
+        put(&mut statements, "edge", 1, &[]).unwrap();
+        let mut load = |_| Err("no content".into());
+        let mut reader = ContentReader::new(&mut load);
+        let mut fails = |group, checksum| {
+            let mut archive = Archive::default();
+            restore(&mut statements, group, checksum, &mut archive, &mut reader).is_err()
+        };
+        assert!(!fails("edge", 1));
+        assert!(!fails("other", 2));
+        assert!(fails("edge", 2));
+    }
 }

@@ -11,10 +11,11 @@ use std::{fs, io};
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{Connection, TransactionBehavior};
 
-use super::check::{Extent, Problem, has_all_contents, intact_rows};
+use super::check::{Extent, Problem, has_all_contents, intact_rows, is_damage};
 use super::files::with_suffix;
+use super::overlay::{self, Stored};
 use super::statements::Statements;
-use super::{contents, log, overlay, salvage, schema};
+use super::{contents, log, salvage, schema};
 use crate::archive::{ContentReader, Reduced, without_lost_contents};
 
 type Fault = Box<dyn Error + Send + Sync>;
@@ -200,14 +201,14 @@ fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
 /// An overlay belongs to the checksum of its index, so it must be written again with the reduced one.
 fn replace_rows(transaction: &Connection, group: &str, reduced: &Reduced) -> rusqlite::Result<()> {
     let mut statements = Statements::new(transaction);
-    let mut ids = None;
-    if let Some(checksum) = log::checksum(&mut statements, group)? {
-        ids = salvage::readable_overlay(&mut statements, group, checksum)?;
-    }
+    let old_checksum = log::checksum(&mut statements, group)?.unwrap_or_default();
+    let stored = overlay::read(&mut statements, group, old_checksum);
     let checksum = log::replace(transaction, group, &reduced.entries, &reduced.index)?;
-    match ids {
-        Some(ids) => overlay::put(&mut statements, group, checksum, &ids),
-        None => Ok(()),
+    match stored {
+        Ok(Stored::Ids(ids)) => overlay::put(&mut statements, group, checksum, &ids),
+        Err(error) if !is_damage(&error) => Err(error),
+        // A damaged row stays, so that the start reports it.
+        Ok(Stored::Nothing | Stored::WrongChecksum) | Err(_) => Ok(()),
     }
 }
 

@@ -64,7 +64,7 @@ impl Restoration {
             tracing::warn!(
                 group = LogLimit::cut(group),
                 error = LogLimit::cut(error),
-                "some stored endpoints are unreadable, so their clusters have those of up to ten minutes earlier"
+                "the stored endpoints may lack the edits of their last ten minutes"
             );
         }
         if let Some(log) = log {

@@ -4,7 +4,7 @@ use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Statement};
 
 use super::check::is_damage;
-use super::overlay;
+use super::overlay::{self, Stored};
 use super::statements::Statements;
 
 /// Each one has three columns.
@@ -42,24 +42,23 @@ fn copy_overlays(file: &Connection, target: &Connection) -> rusqlite::Result<()>
     let indexes: Vec<(String, i64)> = rows.collect::<Result<_, _>>()?;
     let mut reading = Statements::new(file);
     let mut writing = Statements::new(target);
+    let mut unreadable = 0_usize;
     for (group, checksum) in indexes {
-        if let Some(ids) = readable_overlay(&mut reading, &group, checksum)? {
-            overlay::put(&mut writing, &group, checksum, &ids)?;
+        match overlay::read(&mut reading, &group, checksum) {
+            Ok(Stored::Nothing) => {}
+            Ok(Stored::Ids(ids)) => overlay::put(&mut writing, &group, checksum, &ids)?,
+            Ok(Stored::WrongChecksum) => unreadable += 1,
+            Err(error) if is_damage(&error) => unreadable += 1,
+            Err(error) => return Err(error),
         }
     }
-    Ok(())
-}
-
-/// Like [`overlay::read`], but a damaged overlay counts as none.
-pub(super) fn readable_overlay(
-    statements: &mut Statements<'_>,
-    group: &str,
-    checksum_of_index: i64,
-) -> rusqlite::Result<Option<Vec<u8>>> {
-    match overlay::read(statements, group, checksum_of_index) {
-        Err(error) if is_damage(&error) => Ok(None),
-        result => result,
+    if unreadable > 0 {
+        tracing::warn!(
+            groups = unreadable,
+            "the stored endpoints may lack the edits of their last ten minutes"
+        );
     }
+    Ok(())
 }
 
 /// Reads forwards up to a damaged page, jumps until it is past that page, and reads backwards to get the rows that it has skipped.
