@@ -20,6 +20,8 @@ use crate::configuration::digest;
 
 const MIN_EDIT_WAIT: Duration = Duration::from_secs(5 * 60);
 const MAX_EDIT_WAIT: Duration = Duration::from_secs(10 * 60);
+/// The groups that are due in one slot of time share their transactions. A transaction for each group would more than double the bytes.
+const SLOT: Duration = Duration::from_secs(15);
 const ANSWER_WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
@@ -35,7 +37,7 @@ impl Postponement {
         // A later edit cannot be due earlier, so it needs no hash.
         if !self.has_edit {
             self.has_edit = true;
-            self.write_by(now + edit_wait(group));
+            self.write_by(due_time_of_edit(group, now));
         }
     }
 
@@ -61,10 +63,13 @@ impl Postponement {
     }
 }
 
-/// Differs between the groups, so that those of one edit do not all write at once, and delay the next edit.
-fn edit_wait(group: &str) -> Duration {
-    let range = MAX_EDIT_WAIT.saturating_sub(MIN_EDIT_WAIT).as_secs();
-    MIN_EDIT_WAIT + Duration::from_secs(digest([group]) % range)
+/// The start of a slot, which differs between the groups, so that those of one edit do not all write at once and delay the next edit.
+fn due_time_of_edit(group: &str, now: Duration) -> Duration {
+    let slot = SLOT.as_secs();
+    let first = (now + MIN_EDIT_WAIT).as_secs() / slot + 1;
+    let last = (now + MAX_EDIT_WAIT).as_secs() / slot;
+    let chosen = first + digest([group]) % (last - first + 1);
+    Duration::from_secs(chosen * slot)
 }
 
 #[cfg(test)]
@@ -92,16 +97,16 @@ mod tests {
     }
 
     #[test]
-    fn the_groups_of_one_edit_write_at_different_times_within_ten_minutes() {
+    fn the_groups_of_one_edit_write_in_portions_within_ten_minutes() {
         let mut writes_at = BTreeMap::<Duration, usize>::new();
         for number in 0..2000 {
             let mut postponement = Postponement::default();
-            postponement.postpone_edit(&format!("sidecar-{number}"), Duration::ZERO);
+            postponement.postpone_edit(&format!("sidecar-{number}"), Duration::from_micros(number));
             *writes_at.entry(postponement.due().unwrap()).or_default() += 1;
         }
         for (time, writes) in writes_at {
-            assert!((MIN_EDIT_WAIT..MAX_EDIT_WAIT).contains(&time), "{time:?}");
-            assert!(writes <= 20, "{writes} writes at {time:?}");
+            assert!((MIN_EDIT_WAIT..=MAX_EDIT_WAIT).contains(&time), "{time:?}");
+            assert!((50..150).contains(&writes), "{writes} writes at {time:?}");
         }
     }
 }
