@@ -28,17 +28,12 @@ const ANSWER_WAIT: Duration = Duration::from_secs(60);
 pub(crate) struct Postponement {
     /// The latest time for the write of the edits and answers that the index lacks.
     due: Option<Duration>,
-    has_edit: bool,
 }
 
 impl Postponement {
     /// Notes an edit of the group with this name.
     pub(crate) fn postpone_edit(&mut self, group: &str, now: Duration) {
-        // A later edit cannot be due earlier, so it needs no hash.
-        if !self.has_edit {
-            self.has_edit = true;
-            self.write_by(due_time_of_edit(group, now));
-        }
+        self.write_by(due_time_of_edit(group, now));
     }
 
     /// Notes an answer that has changed the archive.
@@ -53,7 +48,7 @@ impl Postponement {
 
     /// Any write of the archive includes the postponed one.
     pub(crate) fn archive_written(&mut self) {
-        *self = Self::default();
+        self.due = None;
     }
 
     fn write_by(&mut self, time: Duration) {
@@ -86,6 +81,17 @@ mod tests {
         assert_eq!(postponement.due(), Some(ANSWER_WAIT));
         postponement.archive_written();
         assert_eq!(postponement.due(), None);
+    }
+
+    #[test]
+    fn later_edits_do_not_move_the_write_of_the_first_one() {
+        let mut postponement = Postponement::default();
+        postponement.postpone_edit("edge", Duration::ZERO);
+        let due = postponement.due().unwrap();
+        for second in 1..due.as_secs() {
+            postponement.postpone_edit("edge", Duration::from_secs(second));
+            assert_eq!(postponement.due(), Some(due), "{second} s");
+        }
     }
 
     #[test]

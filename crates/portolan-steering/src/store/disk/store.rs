@@ -130,8 +130,11 @@ impl DiskStore {
         .with_max_size(1 << 30)
     }
 
-    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. After an orderly stop, nothing is lost.
-    /// After a crash, the endpoints can lose the changes of the last ten minutes. The next write of 0.1.3 or later converts the file back.
+    /// Converts a store to format 1, so that the releases which refuse format 2 can open it. The next write of 0.1.3 or later
+    /// converts the file back.
+    ///
+    /// After a crash, the endpoints of a group can lose the changes of their last ten minutes. Nothing is lost if a later process has
+    /// published each group, and has stopped in order.
     ///
     /// In format 1, each group has a copy of its resources, so the file grows if groups share them. If the disk has no room for
     /// the last step, a part of the converted store stays in the `-wal` file, where each release reads it.
