@@ -79,6 +79,9 @@ pub trait FieldsExt: Message + Name + Default {
     /// **`json!` writes `None` as `null`, which clears the field**, also one that a builder has set. It does the same for a float
     /// that is not finite. To keep a field, leave its key out.
     ///
+    /// The objects around a `null` are still created. So `{"outlier_detection": {"consecutive_5xx": null}}` turns outlier detection
+    /// on, and `{"healthy_panic_threshold": {"value": null}}` means 0 %. To get Envoy's default, clear the outer field.
+    ///
     /// # Errors
     /// The patch breaks one of the [rules](FieldsExt#rules), or passes a limit of the [`Reader`](crate::Reader) for size or nesting.
     #[track_caller]
