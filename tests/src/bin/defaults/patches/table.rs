@@ -19,7 +19,7 @@ pub(super) fn line(task: &str) -> Result<&'static str, TestError> {
         .1)
 }
 
-/// Like [`line`], with another value in it, such as a time that a test can wait for.
+/// Like [`line()`], with another value in it, such as a time that a test can wait for.
 pub(super) fn line_with(task: &str, value: &str, other: &str) -> Result<String, TestError> {
     let text = line(task)?;
     ensure(text.contains(value), format!("no {value:?} in {text}"))?;
