@@ -16,7 +16,7 @@ struct Gateway(SocketAddr);
 impl Translator<Web, String> for Gateway {
     type Error = BoxError;
 
-    // Runs for each group of proxies. The third argument is the group.
+    // Runs for each group of proxies. The third argument is the group: any `node.cluster`.
     fn translate(&self, web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
         let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
         out.add(&build::http_listener("ingress", self.0, "routes"))?
