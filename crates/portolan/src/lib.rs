@@ -1,7 +1,7 @@
 //! An embeddable xDS control plane for Envoy and gRPC: go-control-plane for Rust.
 //!
-//! Implement [`Translator`] to build Envoy's resources from your data, add [ADS](XdsServer::ads) to your tonic server, and
-//! [publish](ControlPlane::publish) your data whenever it changes.
+//! Implement [`Translator`] to build Envoy resources from your data, add [ADS](XdsServer::ads) to your tonic server,
+//! and [publish](ControlPlane::publish) your data whenever it changes.
 //!
 //! ```no_run
 //! use std::net::SocketAddr;
@@ -52,13 +52,14 @@
 //! }
 //! ```
 //!
-//! Nodes with the same `cluster` form a group, and the translator runs for a group when its first node connects. So this first
-//! `publish` returns `Ok` without a translation, even if the translator would fail. To find such errors at the start, call
-//! [`ControlPlane::validate`] before it. Later errors are logged with `tracing`, and the group keeps its last configuration.
+//! Nodes with the same `cluster` form a group, and the translator does not run for a group until its first node
+//! connects. The initial `publish` above therefore returns `Ok` even if the translator would fail. To catch such errors
+//! at startup, call [`ControlPlane::validate`] first. Later errors are logged through `tracing`, and the group keeps
+//! its last configuration.
 //!
 //! # Items by task
 //!
-//! | to | use |
+//! | task | items |
 //! |---|---|
 //! | run a control plane | [`ControlPlane`], [`ControlPlaneBuilder`] |
 //! | translate your data | [`Translator`], [`SnapshotBuilder`] with [`AddTyped`], [`ResourceError`], [`BoxError`] |
@@ -71,13 +72,13 @@
 //! | deny clients | [`Admission`], [`AdmissionRequest`], [`StreamError`] |
 //! | choose a cache | [`SnapshotCache`], [`LinearCache`], [`OnDemandCache`], [`MuxCache`] |
 //!
-//! The [`prelude`] imports the most common of these items, and the traits with setters for Envoy's messages, such as `with_tls`.
+//! The [`prelude`] exports the most common items, plus the traits that add setters like `with_tls` to Envoy messages.
 //!
 //! # Choosing a cache
 //!
-//! A [`ControlPlane`] fills a [`SnapshotCache`], with a snapshot for each node group. If a large set of one type changes one by one,
-//! for example endpoints, write each change to a [`LinearCache`]. Serve it [beside the translator](ControlPlaneBuilder::with_source),
-//! or by itself:
+//! A [`ControlPlane`] maintains a [`SnapshotCache`] with one snapshot per node group. If you have many resources of one
+//! type that change individually, such as endpoints, write each change to a [`LinearCache`]. You can serve that cache
+//! [alongside the translator](ControlPlaneBuilder::with_source) or on its own:
 //!
 //! ```
 //! use std::sync::Arc;
@@ -95,8 +96,8 @@
 //!
 //! # Observing NACKs
 //!
-//! The server logs NACKs as warnings, and [`XdsServer::status`] lists the nodes that NACK a resource now. To react to each one,
-//! pass [`Callbacks`] to [`with_callbacks`](ControlPlaneBuilder::with_callbacks):
+//! The server logs NACKs as warnings, and [`XdsServer::status`] lists the nodes that are currently NACKing a resource.
+//! To handle NACKs as they arrive, pass [`Callbacks`] to [`with_callbacks`](ControlPlaneBuilder::with_callbacks):
 //!
 //! ```
 //! use portolan::{Callbacks, Event, StreamInfo};
@@ -116,8 +117,8 @@
 //!
 //! # Connecting Envoy
 //!
-//! Save this bootstrap as `envoy.yaml`, and run `envoy -c envoy.yaml`. [`build::bootstrap`] creates such a bootstrap in a program,
-//! also with TLS, SotW, or a stream for each type.
+//! Save this bootstrap as `envoy.yaml` and run `envoy -c envoy.yaml`. To generate a bootstrap in code, use
+//! [`build::bootstrap`], which also supports TLS, SotW and per-type streams.
 //!
 //! ```yaml
 //! node: { id: envoy-1, cluster: edge }
@@ -146,8 +147,8 @@
 //!
 //! # Connecting a gRPC client
 //!
-//! Set the environment variable `GRPC_XDS_BOOTSTRAP` to the path of this file, and create a channel for `xds:///web`. The
-//! type `GrpcBootstrap` of the feature `files` creates such files, also with TLS and fallback servers.
+//! Point the `GRPC_XDS_BOOTSTRAP` environment variable at the following file and create a channel for `xds:///web`.
+//! `GrpcBootstrap` (requires the `files` feature) generates these files, optionally with TLS and fallback servers.
 //!
 //! ```json
 //! {
@@ -160,7 +161,7 @@
 //! }
 //! ```
 //!
-//! The client requests the listener `web`. Unlike Envoy, it needs a listener without an address:
+//! The client requests the `web` listener. Unlike Envoy, gRPC clients need a listener with no address:
 //!
 //! ```
 //! use portolan::prelude::*;
@@ -171,37 +172,37 @@
 //!
 //! # All modules
 //!
-//! The items above come from these modules, which also have the less common ones.
+//! These modules contain the items above, along with less common ones.
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`core`] | resources, snapshots, nodes and further node hashes |
-//! | [`resources`] | builders for common messages of Envoy, and their conversion to resources |
+//! | [`core`] | resources, snapshots, nodes and additional node hashes |
+//! | [`resources`] | builders for common Envoy messages, and conversion to resources |
 //! | [`types`] | generated messages and gRPC stubs |
 //! | [`translator`] | the publish loop: its settings, gates, reports and model sources |
-//! | [`tracked`] | a translator for large models, which runs only the functions whose inputs changed |
-//! | [`consistency`] | checks of the references between resources, and of their fields |
+//! | [`tracked`] | a translator for large models that reruns only the functions whose inputs changed |
+//! | [`consistency`] | cross-resource reference checks and field validation |
 //! | [`cache`] | the four caches, with their writers and readers |
-//! | [`server`] | the gRPC services, TLS, and the status of the nodes |
-//! | [`tonic`], [`http`] | these libraries, in the versions that the API uses |
-//! | [`engine`] | **for implementers** of a transport: the xDS protocol without I/O |
+//! | [`server`] | the gRPC services, TLS and node status |
+//! | [`tonic`], [`http`] | re-exports of the versions used in this API |
+//! | [`engine`] | **for transport implementers**: the xDS protocol without I/O |
 //!
-//! Each optional module needs the feature with its name:
+//! Each optional module requires the feature of the same name:
 //!
 //! | module | contents |
 //! |---|---|
-//! | `admin` | a page and JSON with the status of each node, and the commands of operators |
-//! | `steering` | rollbacks, rollouts in steps, and a quarantine for NACKed resources; with the feature `store`, a file for restarts |
-//! | `files` | `with_yaml` and `with_fields`, which set any field of a message; resources from JSON and YAML files, and the bootstraps of gRPC clients |
-//! | `directory` | a model source that follows the files in a directory |
+//! | `admin` | node status as a web page and JSON, plus operator commands |
+//! | `steering` | rollbacks, staged rollouts and a quarantine for NACKed resources; the `store` feature persists state across restarts |
+//! | `files` | `with_yaml` and `with_fields`, which set any field in the bundled Envoy API; JSON and YAML resource files; gRPC client bootstraps |
+//! | `directory` | a model source that watches the files in a directory |
 //! | `explain` | where a request goes, and which requests a change affects |
-//! | `envoy_gate` | a gate that validates snapshots with a real Envoy; the feature is `envoy-gate` |
+//! | `envoy_gate` | a gate that validates snapshots with a real Envoy (`envoy-gate` feature) |
 //! | `rest` | the REST variant of the protocol |
-//! | `replicas` | owners of node groups, bootstraps with failover, and the balancer |
-//! | `testing` | tests of a translator without a server |
+//! | `replicas` | node group ownership, failover bootstraps and the balancer |
+//! | `testing` | utilities for testing a translator without a server |
 //!
-//! Only the feature `consistency` is on by default. The repository has the list of all features in `docs/reference/features.md`, the
-//! manual in `docs/README.md`, and a program for each task in `examples/`.
+//! Only the `consistency` feature is enabled by default. In the repository, see `docs/reference/features.md` for the
+//! full feature list, `docs/README.md` for the manual, and `examples/` for an example of each task.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
