@@ -7,6 +7,10 @@ use super::Lane;
 /// A change waits until there was no other change for the quiet period, but at most for the maximum, counted from the
 /// first waiting change. The first change after a quiet period does not wait. Changes of endpoints have shorter times,
 /// because requests may fail until clients get them.
+///
+/// Unless you call [`with_debounce`](crate::PublishLoopBuilder::with_debounce), an awaited
+/// [`publish`](crate::Publisher::publish) or [`edit`](crate::Publisher::edit) also uses the shorter times, and takes
+/// pending updates with it.
 #[derive(Clone, Debug)]
 pub struct DebounceConfig {
     config: Timing,

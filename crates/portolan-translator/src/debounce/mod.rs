@@ -7,9 +7,9 @@
 //!   └────────── run ────────────────┘          └───── quiet or maximum: run ────┘   └────┘
 //! ```
 //!
-//! There is one such state per lane. A run covers the changes of all lanes, because a model is a single value that
-//! contains every change. The state machine ignores how long translations take, so a slow translation never extends the
-//! maximum.
+//! There is one such state per lane, and one for awaited changes. A run covers all of them, because a model is a single
+//! value that contains every change. The state machine ignores how long translations take, so a slow translation never
+//! extends the maximum.
 
 mod config;
 mod lane;
@@ -19,7 +19,13 @@ mod tests;
 use std::time::Duration;
 
 pub use self::config::DebounceConfig;
+use self::config::Timing;
 pub(crate) use self::lane::Lane;
+
+/// The slot for awaited changes, after those of the lanes. In the endpoint lane's slot, they would restart its quiet
+/// period and delay endpoints.
+const AWAITED: usize = Lane::ALL.len();
+const SLOTS: usize = AWAITED + 1;
 
 /// Combines changes into runs.
 ///
@@ -28,11 +34,11 @@ pub(crate) use self::lane::Lane;
 #[derive(Debug)]
 pub(crate) struct Debounce {
     config: DebounceConfig,
-    waiting: [Option<Waiting>; Lane::ALL.len()],
+    waiting: [Option<Waiting>; SLOTS],
     last_run: Option<Duration>,
 }
 
-/// The changes of one lane since the last run.
+/// The changes in one slot since the last run.
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     first: Duration,
@@ -44,17 +50,26 @@ impl Debounce {
     pub(crate) fn new(config: DebounceConfig) -> Self {
         Self {
             config,
-            waiting: [None; Lane::ALL.len()],
+            waiting: [None; SLOTS],
             last_run: None,
         }
     }
 
     /// Records a change. Call [`poll_run`](Self::poll_run) afterwards.
     pub(crate) fn change(&mut self, now: Duration, lane: Lane) {
-        let timing = self.config.timing(lane);
+        self.record(now, lane as usize, self.config.timing(lane));
+    }
+
+    /// Records that a caller awaits a change. A blocked caller cannot make further changes, so the short times of the
+    /// endpoint lane apply. They still combine concurrent callers.
+    pub(crate) fn awaited_change(&mut self, now: Duration) {
+        self.record(now, AWAITED, self.config.timing(Lane::Endpoints));
+    }
+
+    fn record(&mut self, now: Duration, slot: usize, timing: Timing) {
         let quiet_since = |run: Duration| now.saturating_sub(run) >= timing.quiet;
         let leading = self.config.has_leading_edge() && self.last_run.is_none_or(quiet_since);
-        let waiting = self.waiting[lane as usize].get_or_insert(Waiting {
+        let waiting = self.waiting[slot].get_or_insert(Waiting {
             first: now,
             due: now,
             leading,
@@ -79,7 +94,7 @@ impl Debounce {
     /// Like [`poll_run`](Self::poll_run), but does not wait until a run is due.
     pub(crate) fn run_now(&mut self, now: Duration) -> Option<Duration> {
         let first = self.waiting.iter().flatten().map(|w| w.first).min()?;
-        self.waiting = [None; Lane::ALL.len()];
+        self.waiting = [None; SLOTS];
         self.last_run = Some(now);
         Some(first)
     }

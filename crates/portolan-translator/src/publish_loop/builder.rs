@@ -162,8 +162,11 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     }
 
     /// Sets how long the loop collects changes before it translates them. Default: see [`DebounceConfig`].
+    ///
+    /// These times also apply to an awaited [`publish`](Publisher::publish), which by default has a quiet period of
+    /// only 10 ms.
     pub fn with_debounce(mut self, debounce: DebounceConfig) -> Self {
-        self.config.debounce = debounce;
+        self.config.debounce = Some(debounce);
         self
     }
 

@@ -5,7 +5,8 @@ use crate::{DebounceConfig, MassDeletionGuard};
 /// The settings of a [`PublishLoop`](crate::PublishLoop), which its [builder](crate::PublishLoopBuilder) describes.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
-    pub(crate) debounce: DebounceConfig,
+    /// `None` unless the user has chosen the times.
+    pub(crate) debounce: Option<DebounceConfig>,
     pub(crate) deadline: Duration,
     pub(crate) concurrency: usize,
     pub(crate) linger: Duration,
@@ -26,7 +27,7 @@ impl Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            debounce: DebounceConfig::default(),
+            debounce: None,
             deadline: Duration::from_secs(10),
             concurrency: 4,
             linger: Duration::from_secs(60),

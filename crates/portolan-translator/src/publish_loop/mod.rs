@@ -148,7 +148,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             lent_guard,
             denied_groups,
             to_repeat: Vec::new(),
-            debounce: Debounce::new(config.debounce.clone()),
+            debounce: Debounce::new(config.debounce.clone().unwrap_or_default()),
             workers: Workers::new(config, Arc::clone(&parts.stages), epoch),
             flushes: Flushes::new(),
             watch_flush: Flushes::new(),
@@ -261,6 +261,11 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             if pending_changes.lanes[lane as usize] > Revision::NONE {
                 self.debounce.change(now, lane);
             }
+        }
+        // An explicit debounce may be the user's rate limit, so it applies to awaited calls too.
+        let has_default_debounce = self.parts.config.debounce.is_none();
+        if pending_changes.is_awaited && has_default_debounce {
+            self.debounce.awaited_change(now);
         }
         let is_urgent = pending_changes.is_urgent();
         self.jobs().schedule.update(revision, pending_changes);

@@ -33,6 +33,8 @@ pub struct Change<G, D = ()> {
     pub(crate) detail: Option<D>,
     pub(crate) mass_deletion: bool,
     pub(crate) urgent: bool,
+    /// Whether the caller is blocked until the change is published.
+    pub(crate) awaited: bool,
 }
 
 impl<G: GroupKey, D> Change<G, D> {
@@ -57,7 +59,13 @@ impl<G: GroupKey, D> Change<G, D> {
             detail: None,
             mass_deletion: false,
             urgent: false,
+            awaited: false,
         }
+    }
+
+    pub(crate) const fn awaited(mut self) -> Self {
+        self.awaited = true;
+        self
     }
 
     /// Limits the change to these groups. Default: all groups.

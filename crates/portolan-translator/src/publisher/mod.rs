@@ -29,15 +29,40 @@ use crate::{
 
 /// Passes each new version of your data, the *model*, to the control plane.
 ///
-/// Get one from `plane.publisher()`, and give a clone to the task that watches your data:
+/// Get one from `plane.publisher()`, and give a clone to the task that watches your data. To forward a stream of
+/// events, call [`update`](Self::update). It never waits, and a burst of events shares one translation:
 ///
 /// ```
-/// use portolan_translator::Publisher;
+/// use portolan_translator::{Closed, Publisher};
 /// use tokio::sync::mpsc::Receiver;
 ///
 /// # struct Model;
-/// async fn forward(mut models: Receiver<Model>, publisher: Publisher<Model, String>) {
+/// async fn forward(
+///     mut models: Receiver<Model>,
+///     publisher: Publisher<Model, String>,
+/// ) -> Result<(), Closed> {
 ///     while let Some(model) = models.recv().await {
+///         // Translator errors and denials appear in the log and in `publisher.status()`.
+///         publisher.update(model)?;
+///     }
+///     Ok(())
+/// }
+/// ```
+///
+/// If you need the result, await [`publish`](Self::publish). Each call lasts for a whole translation, so read from a
+/// `watch` channel, which skips outdated models instead of queueing them:
+///
+/// ```
+/// use std::sync::Arc;
+///
+/// use portolan_translator::Publisher;
+/// use tokio::sync::watch;
+///
+/// # struct Model;
+/// async fn forward(mut models: watch::Receiver<Arc<Model>>, publisher: Publisher<Model, String>) {
+///     while models.changed().await.is_ok() {
+///         let model = Arc::clone(&models.borrow_and_update());
+///         // Keep going after an error, because the next model may fix it.
 ///         if let Err(error) = publisher.publish(model).await {
 ///             eprintln!("{error}");
 ///         }
@@ -47,8 +72,8 @@ use crate::{
 ///
 /// | method | returns |
 /// |---|---|
-/// | [`update`](Self::update) | at once |
-/// | [`publish`](Self::publish) | when the groups have their new snapshots, or with the error of the translator or a gate |
+/// | [`update`](Self::update) | immediately |
+/// | [`publish`](Self::publish) | when the groups have their new snapshots, or with the translator's or a gate's error |
 /// | [`wait`](Self::wait), after either | when the connected nodes have ACKed or NACKed the change, or at your deadline |
 ///
 /// `M` is the model, and `G` the key of a node group. Only an [incremental translator](crate::IncrementalTranslator) uses `D`, which
@@ -76,7 +101,7 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     ///
     /// A group without nodes has no report: the loop translates it when its first node connects. **So before the
     /// first node connects, the call returns `Ok` without running the translator.** To find errors at the start,
-    /// [validate](Self::validate) the model or [register](Self::serve_group) the groups.
+    /// [register](Self::serve_group) your groups first.
     ///
     /// The wait lasts at most for the [debounce](crate::DebounceConfig) plus the deadline of each queued translation.
     /// To wait until the nodes have ACKed the model too, call [`wait`](Self::wait) afterwards.
@@ -91,6 +116,14 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     /// }
     /// # }
     /// ```
+    ///
+    /// # Concurrent calls
+    /// The loop translates only the newest model. Concurrent calls share that model's result, so a call can return the
+    /// error of another caller's model, or `Ok` for an invalid model that was replaced in time.
+    ///
+    /// # Cancel safety
+    /// The model is replaced when the future is first polled. If you drop the future afterwards, for example on a
+    /// timeout, the model is still published.
     ///
     /// # Errors
     /// Returns [`PublishError::NotPublished`] if the translator failed or a gate denied the snapshot, for at least one
@@ -110,7 +143,8 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         model: impl Into<Arc<M>>,
         change: Change<G, D>,
     ) -> Result<Reports<G>, PublishError<G>> {
-        self.reports_since(self.update_with(model, change)?).await
+        let revision = self.update_with(model, change.awaited())?;
+        self.reports_since(revision).await
     }
 
     pub(crate) async fn reports_since(

@@ -84,6 +84,8 @@ impl<D> Clone for Detail<D> {
 pub(crate) struct PendingChanges<G, D> {
     /// The newest change of each lane.
     pub(crate) lanes: [Revision; Lane::ALL.len()],
+    /// Whether a caller awaits one of the changes.
+    pub(crate) is_awaited: bool,
     pub(crate) all_groups: Revisions,
     pub(crate) by_group: HashMap<G, Revisions>,
     /// In the order of the updates, with the affected groups; `None` for all groups.
@@ -94,6 +96,7 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
     pub(crate) fn new() -> Self {
         Self {
             lanes: [Revision::NONE; Lane::ALL.len()],
+            is_awaited: false,
             all_groups: Revisions {
                 newest: Revision::NONE,
                 without_detail: [Revision::NONE; Lane::ALL.len()],
@@ -110,6 +113,7 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
     /// translated in full.
     pub(crate) fn add(&mut self, change: Change<G, D>, revision: Revision, limit: usize) {
         self.lanes[change.lane as usize] = revision;
+        self.is_awaited |= change.awaited;
         match &change.groups {
             None => self.all_groups.note(&change, revision),
             Some(groups) => {

@@ -19,8 +19,8 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         &self,
         edit: impl FnOnce(&mut Tables),
     ) -> Result<Reports<G>, PublishError<G>> {
-        self.reports_since(self.queue_edit(Change::config(), edit)?)
-            .await
+        let revision = self.queue_edit(Change::config().awaited(), edit)?;
+        self.reports_since(revision).await
     }
 
     /// Like [`edit`](Self::edit), without waiting. Pass `Change::config()`, or a change that is [urgent](Change::urgent) or
@@ -48,7 +48,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         &self,
         edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
     ) -> Result<Reports<G>, PublishError<G>> {
-        let revision = self.try_queue_edit(Change::config(), edit)?;
+        let revision = self.try_queue_edit(Change::config().awaited(), edit)?;
         self.reports_since(revision).await
     }
 
