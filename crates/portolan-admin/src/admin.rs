@@ -66,7 +66,7 @@ impl Admin {
             commands: None,
             replica: None,
             replicas: Replicas(Arc::new(Vec::new)),
-            origins: Origins::new(xds.clone()),
+            origins: Origins::new(xds.detached()),
         }
     }
 

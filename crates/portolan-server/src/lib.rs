@@ -111,6 +111,7 @@ mod config;
 mod grpc_status;
 #[cfg(feature = "health")]
 mod health;
+mod lease;
 mod limits;
 #[cfg(feature = "load-reports")]
 mod load_reports;

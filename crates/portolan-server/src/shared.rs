@@ -9,6 +9,7 @@ use crate::announcer::Announcer;
 use crate::condition::Condition;
 use crate::config::Config;
 use crate::grpc_status::Rejection;
+use crate::lease::Leases;
 use crate::limits::handshakes::Listeners;
 use crate::limits::large_work::LargeWork;
 use crate::limits::refusals::Refusals;
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) open_streams: OpenStreams,
     pub(crate) listeners: Listeners,
     pub(crate) refusals: Arc<Refusals>,
+    pub(crate) leases: Leases,
     pub(crate) lenders: Lenders,
     /// The TLS settings with which the server listens.
     #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
@@ -72,6 +74,7 @@ impl Shared {
             open_streams: OpenStreams::default(),
             listeners: Listeners::default(),
             refusals: Arc::default(),
+            leases: Leases::default(),
             lenders: Lenders::default(),
             #[cfg(any(feature = "tls-aws-lc", feature = "tls-ring"))]
             tls: std::sync::Mutex::default(),

@@ -353,12 +353,13 @@ where
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();
+        let server_dropped = Box::pin(xds.dropped());
         #[cfg(not(all(feature = "admin", feature = "metrics")))]
-        publish_loop.spawn();
+        publish_loop.spawn_until(server_dropped);
         #[cfg(all(feature = "admin", feature = "metrics"))]
         portolan_admin::Admin::new(&xds)
             .with_groups(&snapshots)
-            .record_metrics_during(publish_loop.spawn());
+            .record_metrics_during(publish_loop.spawn_until(server_dropped));
         ControlPlane {
             publisher,
             snapshots,

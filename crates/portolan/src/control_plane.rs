@@ -44,6 +44,9 @@ use crate::ControlPlaneBuilder;
 /// A task, the *publish loop*, runs the translator for a group when its first node connects, and again after each change of the model.
 /// The loop writes each result to a [`SnapshotCache`](crate::SnapshotCache), which an [`XdsServer`] serves. Clones share all three.
 ///
+/// You can drop the plane while its server runs, and new proxies still receive the last model. The loop ends and frees
+/// the model once the server, its discovery services and all [`Publisher`]s are dropped.
+///
 /// `M` is the model, and `K` the key of a group. Only an [incremental translator](ControlPlaneBuilder::with_incremental_translator)
 /// uses `D`.
 pub struct ControlPlane<M, K: GroupKey, D = ()> {
@@ -69,8 +72,8 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     /// Replaces the model, and waits until it is published for each group that has nodes. Short for
     /// [`Publisher::publish`].
     ///
-    /// **Before the first node connects, the call returns `Ok` without running the translator.** Use
-    /// [`validate`](Self::validate) to find errors at the start.
+    /// **Before the first node connects, the call returns `Ok` without running the translator.** To find errors at
+    /// startup, register your groups with [`Publisher::serve_group`] first.
     ///
     /// # Errors
     /// Returns the reason if the model was not published for a group. The group keeps its last known good snapshot.

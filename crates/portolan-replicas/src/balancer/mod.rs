@@ -39,7 +39,7 @@ impl Balancer {
     #[must_use]
     pub fn new(xds: &XdsServer, connections: Connections) -> Self {
         Self {
-            xds: xds.clone(),
+            xds: xds.detached(),
             connections,
             group_of: None,
             plan: Plan::new(),

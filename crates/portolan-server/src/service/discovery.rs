@@ -16,6 +16,7 @@ use tower_service::Service;
 
 use super::kind::{Description, ServiceKind};
 use crate::grpc_status::Rejection;
+use crate::lease::Lease;
 use crate::shared::Shared;
 use crate::stream::{Call, spawn};
 use crate::wire::{Bounds, Requests};
@@ -23,12 +24,14 @@ use crate::wire::{Bounds, Requests};
 /// A discovery service for a tonic server.
 pub struct DiscoveryService<K> {
     server: Arc<Shared>,
+    lease: Lease,
     kind: PhantomData<fn() -> K>,
 }
 
 impl<K: ServiceKind> DiscoveryService<K> {
     pub(crate) fn new(server: Arc<Shared>) -> Self {
         Self {
+            lease: server.leases.issue(),
             server,
             kind: PhantomData,
         }
@@ -133,6 +136,7 @@ impl<K> Clone for DiscoveryService<K> {
     fn clone(&self) -> Self {
         Self {
             server: Arc::clone(&self.server),
+            lease: self.lease.clone(),
             kind: PhantomData,
         }
     }

@@ -23,6 +23,8 @@ mod workers;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::future::ready;
+use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -81,7 +83,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> PublishLoo
     /// Spawn it on a Tokio runtime with time enabled. It never panics. If it is dropped, the loop discards the results
     /// of running translations.
     pub async fn run(self) {
-        Running::new(self).run().await;
+        Running::new(self, Box::pin(ready(()))).run().await;
     }
 
     /// Spawns [`run`](Self::run).
@@ -91,6 +93,12 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> PublishLoo
     pub fn spawn(self) -> JoinHandle<()> {
         tokio::spawn(self.run())
     }
+
+    /// Like [`spawn`](Self::spawn), but the loop outlives its publishers until `server_dropped` completes.
+    #[doc(hidden)]
+    pub fn spawn_until(self, server_dropped: ServerDropped) -> JoinHandle<()> {
+        tokio::spawn(async move { Running::new(self, server_dropped).run().await })
+    }
 }
 
 impl<M, G: GroupKey, D> fmt::Debug for PublishLoop<M, G, D> {
@@ -99,6 +107,20 @@ impl<M, G: GroupKey, D> fmt::Debug for PublishLoop<M, G, D> {
             .field("config", &self.config)
             .finish_non_exhaustive()
     }
+}
+
+/// Completes when no further node can connect.
+type ServerDropped = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
+
+/// The loop passes through these phases in order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Publishers can send models.
+    Open,
+    /// All publishers are dropped. The loop still translates the last model for new groups.
+    LastModel,
+    /// The server is dropped too. The loop finishes the queued jobs, and returns.
+    Draining,
 }
 
 struct Running<M, G: GroupKey, D> {
@@ -124,12 +146,13 @@ struct Running<M, G: GroupKey, D> {
     log: ReportLog,
     /// The next update of the status; `None` while all groups have the model.
     refresh_at: Option<Duration>,
-    /// All publishers are dropped, and the loop processes the remaining updates.
-    draining: bool,
+    phase: Phase,
+    /// Only polled in [`Phase::LastModel`], which ends when it completes.
+    server_dropped: ServerDropped,
 }
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
-    fn new(parts: PublishLoop<M, G, D>) -> Self {
+    fn new(parts: PublishLoop<M, G, D>, server_dropped: ServerDropped) -> Self {
         let config = &parts.config;
         let epoch = Instant::now();
         let (sender, denied_groups) = mpsc::unbounded_channel();
@@ -154,7 +177,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             watch_flush: Flushes::new(),
             log: ReportLog::default(),
             refresh_at: None,
-            draining: false,
+            phase: Phase::Open,
+            server_dropped,
             parts,
         }
     }
@@ -170,7 +194,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.expire_groups();
             self.retry_groups();
             self.repeat_denied_groups();
-            if !self.draining {
+            if self.phase != Phase::Draining {
                 let flushes = self.take_updates();
                 self.take_groups();
                 self.take_flushes(flushes);
@@ -179,7 +203,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.start_jobs();
             self.settle_flushes();
             self.flush_for_watches();
-            if self.draining && self.jobs().is_idle() {
+            if self.phase == Phase::Draining && self.jobs().is_idle() {
                 self.refresh_status();
                 return;
             }
@@ -196,28 +220,31 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         ];
         let next = timeouts.into_iter().flatten().min();
         let next = next.and_then(|at| self.epoch.checked_add(at));
-        let open = !self.draining;
+        let is_serving = self.phase != Phase::Draining;
         tokio::select! {
             () = self.workers.results() => {}
-            changed = self.parts.inbox_reader.changed(), if open => {
+            changed = self.parts.inbox_reader.changed(), if self.phase == Phase::Open => {
                 if changed.is_err() {
-                    self.drain();
+                    self.release_last_model();
                 }
             }
-            () = self.parts.groups.changed(), if open => {}
-            Some(group) = self.denied_groups.recv(), if open => self.to_repeat.push(group),
+            () = &mut self.server_dropped, if self.phase == Phase::LastModel => {
+                self.phase = Phase::Draining;
+            }
+            () = self.parts.groups.changed(), if is_serving => {}
+            Some(group) = self.denied_groups.recv(), if is_serving => self.to_repeat.push(group),
             () = parts::watch_added(self.parts.stages.tracking.as_ref()) => {}
             () = sleep_or_wait(next) => {}
         }
     }
 
-    /// Called after the last publisher was dropped and its updates were read. The loop accepts no updates afterwards.
-    fn drain(&mut self) {
+    /// Called after the last publisher was dropped and its updates were read. No change can follow, so the debounce ends.
+    fn release_last_model(&mut self) {
         self.take_groups();
         if let Some(since) = self.debounce.run_now(self.now()) {
             self.jobs().schedule.release(since);
         }
-        self.draining = true;
+        self.phase = Phase::LastModel;
     }
 
     fn finish_jobs(&mut self) {
@@ -320,7 +347,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     }
 
     fn retry_groups(&self) {
-        if self.draining {
+        if self.phase == Phase::Draining {
             // The retries of a slow gate could overlap, and the loop would never end.
             self.jobs().schedule.cancel_all_retries();
         } else {

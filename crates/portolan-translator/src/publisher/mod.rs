@@ -79,8 +79,9 @@ use crate::{
 /// `M` is the model, and `G` the key of a node group. Only an [incremental translator](crate::IncrementalTranslator) uses `D`, which
 /// describes a change.
 ///
-/// Clones share one [`PublishLoop`](crate::PublishLoop), the task that runs the translator. The loop ends when the last publisher is
-/// dropped, so keep one for as long as nodes can connect.
+/// Clones share one [`PublishLoop`](crate::PublishLoop), the task that runs the translator. Dropping the last publisher
+/// publishes pending updates immediately. The loop of a `ControlPlane` then keeps running for as long as its server
+/// does. A loop that you built yourself ends, so keep one of its publishers while nodes can connect.
 pub struct Publisher<M, G: GroupKey, D = ()> {
     pub(crate) inbox: watch::Sender<Inbox<M, G, D>>,
     /// Held from the read of the model to its replacement, so that an edit loses no update. The loop never takes it.

@@ -9,6 +9,7 @@ mod error_rates;
 #[cfg(feature = "steering")]
 mod failing_store;
 mod handles;
+mod lifetime;
 mod released;
 #[cfg(feature = "steering")]
 mod rows;
