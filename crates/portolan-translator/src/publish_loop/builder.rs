@@ -174,7 +174,8 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     /// take between some milliseconds and a few seconds.
     ///
     /// The loop cannot stop a translation that has passed its deadline. It reports the timeout and continues with other
-    /// groups, see [`Outcome::TimedOut`](crate::Outcome::TimedOut).
+    /// groups, see [`Outcome::TimedOut`](crate::Outcome::TimedOut). A translator that always exceeds the deadline
+    /// publishes nothing while new models keep arriving.
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.config.deadline = deadline;
         self
@@ -184,7 +185,9 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     /// leaves CPU time for the streams.
     ///
     /// The loop uses at most twice as many threads. Translations that have passed their deadline and still run count
-    /// towards this limit. When they occupy all threads, the loop waits until one of them returns.
+    /// towards this limit. A group with two such translations may not take the last free thread, so with a
+    /// concurrency of 2 or more, one hanging group cannot stop the others. Several hanging groups can still occupy all
+    /// threads, and the loop then waits until one returns.
     pub fn with_concurrency(mut self, groups: usize) -> Self {
         self.config.concurrency = groups.max(1);
         self

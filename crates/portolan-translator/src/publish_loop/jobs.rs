@@ -27,6 +27,8 @@ const BATCH: usize = 16;
 const BATCH_WAIT: Duration = Duration::from_millis(5);
 /// With this many results, workers stop until the loop has taken them. Each result holds a snapshot, and delays later ones.
 const MAX_ENDED: usize = 2 * BATCH;
+/// A group with this many overdue jobs counts as hanging. A single one may just be slow.
+const OVERDUE_WHEN_HANGING: usize = 2;
 
 /// The queued, running and ended translations. Each running or overdue job has a worker.
 ///
@@ -136,12 +138,12 @@ impl<M, G: GroupKey, D> Jobs<M, G, D> {
         if !has_thread || self.ended.len() >= MAX_ENDED {
             return None;
         }
-        let model = self.model.as_ref()?;
-        let (job, assignment) = self.schedule.next(now)?;
+        let model = Arc::clone(self.model.as_ref()?);
+        let (job, assignment) = self.next_permitted(now)?;
         self.last_id.0 += 1;
         let input = Input {
             id: self.last_id,
-            model: Arc::clone(model),
+            model,
             group: job.group.clone(),
             assignment,
             progress: Arc::default(),
@@ -153,6 +155,43 @@ impl<M, G: GroupKey, D> Jobs<M, G, D> {
             progress: Arc::clone(&input.progress),
         });
         Some(input)
+    }
+
+    /// Takes the next job that may use a thread. The jobs before it end as not tried.
+    ///
+    /// A hanging group takes one more thread with each model. It must not take the last one, or all groups would stop.
+    fn next_permitted(&mut self, now: Duration) -> Option<(Job<G>, Assignment<D>)> {
+        loop {
+            let (job, assignment) = self.schedule.next(now)?;
+            let would_block_all = self.is_hanging(&job.group) && self.free_threads() <= 1;
+            if !would_block_all {
+                return Some((job, assignment));
+            }
+            self.ended.push(Ended::not_tried(job, now));
+        }
+    }
+
+    /// The threads that are unused, or that run a job of a healthy group and will be free again soon.
+    fn free_threads(&self) -> usize {
+        let at_risk = self
+            .running
+            .iter()
+            .filter(|running| self.is_hanging(&running.job.group));
+        self.max_threads - self.overdue.len() - at_risk.count()
+    }
+
+    fn is_hanging(&self, group: &G) -> bool {
+        let own = self
+            .overdue
+            .iter()
+            .filter(|overdue| overdue.job.group == *group);
+        own.count() >= OVERDUE_WHEN_HANGING
+    }
+
+    /// Whether a job has returned a thread that did not count as [free](Self::free_threads).
+    pub(super) fn frees_thread(&self, ended: &Ended<G>) -> bool {
+        let had_thread = !matches!(ended.end, End::NoThread);
+        ended.late || (had_thread && self.is_hanging(&ended.job.group))
     }
 
     /// Stores the result of a job, and begins the next job of its worker if `slice_end` has not come. Without a job, the worker must end.
@@ -192,14 +231,7 @@ impl<M, G: GroupKey, D> Jobs<M, G, D> {
             return None;
         }
         let (job, _) = self.schedule.next(now)?;
-        Some(Ended {
-            late: false,
-            job,
-            started: now,
-            took: Duration::ZERO,
-            progress: Arc::default(),
-            end: End::NoThread,
-        })
+        Some(Ended::not_tried(job, now))
     }
 
     /// Whether the loop should take the results now.
@@ -241,6 +273,19 @@ impl<M, G: GroupKey, D> Jobs<M, G, D> {
         let ended = self.ended.iter().map(|ended| ended.job.since);
         let queued = self.schedule.waiting_since();
         running.chain(ended).chain(queued).min()
+    }
+}
+
+impl<G> Ended<G> {
+    fn not_tried(job: Job<G>, now: Duration) -> Self {
+        Self {
+            late: false,
+            job,
+            started: now,
+            took: Duration::ZERO,
+            progress: Arc::default(),
+            end: End::NoThread,
+        }
     }
 }
 

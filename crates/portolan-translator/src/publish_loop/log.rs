@@ -88,6 +88,7 @@ impl ReportLog {
                     tracing::warn!(
                         group = group(),
                         error,
+                        hint = hint_for(failed),
                         revision,
                         ?extent,
                         times = text_of(times),
@@ -143,6 +144,18 @@ impl ReportLog {
                 "{code} panicked"
             );
         }
+    }
+}
+
+fn hint_for(outcome: &Outcome) -> Option<&'static str> {
+    match outcome {
+        Outcome::TimedOut { .. } => {
+            Some("if translations need longer, raise PublishLoopBuilder::with_deadline")
+        }
+        Outcome::NotTried => {
+            Some("look for earlier translations that timed out and never returned")
+        }
+        _ => None,
     }
 }
 

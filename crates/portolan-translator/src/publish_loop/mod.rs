@@ -376,14 +376,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     }
 
     fn finish_job(&mut self, ended: Ended<G>) {
-        let late = ended.late;
+        let frees_thread = self.jobs().frees_thread(&ended);
         // An overdue job was already reported as timed out. Its result is still published if nothing newer is on its way, so a
         // slow translator only delays its group.
-        if !late || self.jobs().schedule.takes_late(&ended.job) {
+        if !ended.late || self.jobs().schedule.takes_late(&ended.job) {
             self.conclude(ended);
         }
         // A thread is free again. Without a new model, nothing else would queue the groups that had none.
-        if late {
+        if frees_thread {
             self.jobs().schedule.retry_not_tried();
         }
     }

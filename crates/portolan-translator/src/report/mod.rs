@@ -96,8 +96,9 @@ pub enum Outcome {
         /// The deadline.
         deadline: Duration,
     },
-    /// There was no thread: translations that have passed their deadline occupy all threads of the loop, or the system
-    /// could not start one. The loop retries as soon as one of them returns.
+    /// There was no thread for the group: translations that have passed their deadline
+    /// [occupy too many](crate::PublishLoopBuilder::with_concurrency), or the system could not start one. The loop
+    /// retries as soon as one of these translations returns.
     NotTried,
     /// A [validation](crate::Publisher::validate) found no reason against the snapshot. Nothing was published.
     Valid,

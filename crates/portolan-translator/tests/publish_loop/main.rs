@@ -9,6 +9,7 @@ mod failures;
 mod flushing;
 mod gates;
 mod groups;
+mod hanging;
 mod incremental;
 mod memory_cache;
 mod notices;
