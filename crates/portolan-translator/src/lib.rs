@@ -277,6 +277,8 @@ pub use publisher::wait_result::{
     GroupRollout, GroupWaitReport, Publishing, Rollout, WaitError, WaitReport,
 };
 pub use report::difference::{Names, TypeDiff};
+#[doc(hidden)]
+pub use report::error_text::with_causes;
 pub use report::{Extent, Outcome, PublishObserver, PublishReport, Reports, Stage, StageTimes};
 pub use stages::malformed::MalformedResource;
 pub use status::{Cause, Problem, PublishStatus};

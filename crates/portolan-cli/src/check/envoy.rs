@@ -1,11 +1,11 @@
 //! Validates the resources with a real Envoy.
 
-use std::error::Error;
 use std::path::Path;
 
 use portolan::consistency::Severity;
 use portolan::core::{Name, Snapshot, TypeUrl};
 use portolan::envoy_gate::Verdict;
+use portolan::translator::with_causes;
 use portolan_files::Place;
 
 use crate::findings::Found;
@@ -32,15 +32,4 @@ pub(super) fn validate<'p>(
         }
         None => Found::new(Severity::Error, "envoy", says),
     })
-}
-
-/// An error with its causes, in one line.
-fn with_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text += &format!(": {error}");
-        cause = error.source();
-    }
-    text
 }

@@ -15,6 +15,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use portolan::admin::Token;
+use portolan::translator::with_causes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -192,7 +193,7 @@ impl Remote {
             .unwrap_or_else(|_| Err(format!("no response within {} s", limit.as_secs()).into()));
         let base = &self.base;
         let (is_http2, response) = result.map_err(|error| {
-            let cause = with_causes(&*error);
+            let cause = with_causes(underlying(&*error));
             format!("no answer from {base}: {cause}; {PAGE_HINT}")
         })?;
         self.is_http2 = Some(is_http2);
@@ -272,11 +273,10 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     value.map(|value| value.to_string_lossy().into_owned())
 }
 
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |&error| error.source());
-    // The client's own error only names its kind.
-    let causes = causes.filter(|error| !error.is::<legacy::Error>() || error.source().is_none());
-    let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
-    texts.dedup();
-    texts.join(": ")
+/// Skips the HTTP client's own error, which only names its kind.
+fn underlying<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    match error.source() {
+        Some(source) if error.is::<legacy::Error>() => source,
+        _ => error,
+    }
 }

@@ -63,7 +63,7 @@ impl<M: Send + 'static> Feed<M> {
                 (self.sink)(model);
                 SourceState::Current
             }
-            Err(error) => SourceState::Invalid(with_causes(&*error)),
+            Err(error) => SourceState::Invalid(with_causes(&*error).into()),
         };
     }
 
@@ -118,7 +118,7 @@ impl Reporter {
 
     pub(super) fn unavailable(&self, error: &(dyn Error + 'static)) {
         self.set(
-            SourceState::Unavailable(with_causes(error)),
+            SourceState::Unavailable(with_causes(error).into()),
             Instant::now(),
             None,
         );

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portolan_core::GroupKey;
 
 use crate::Reports;
+use crate::report::error_text::with_causes;
 
 /// The maximum number of groups in the message of an error.
 const MAX_LISTED: usize = 3;
@@ -31,7 +32,7 @@ const MAX_LISTED: usize = 3;
 /// }
 /// ```
 ///
-/// `Debug` prints the same message as `Display`, because Rust uses `Debug` for an error that `main` returns. `{:#?}` prints all reports.
+/// `Debug` prints the message with its causes, because Rust uses `Debug` for an error that `main` returns. `{:#?}` prints all reports.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError<G: GroupKey> {
@@ -50,7 +51,7 @@ pub enum PublishError<G: GroupKey> {
 impl<G: fmt::Debug + GroupKey> fmt::Debug for PublishError<G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !f.alternate() {
-            return fmt::Display::fmt(self, f);
+            return f.write_str(&with_causes(self));
         }
         match self {
             Self::Closed(closed) => f.debug_tuple("Closed").field(closed).finish(),

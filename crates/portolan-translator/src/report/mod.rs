@@ -202,8 +202,10 @@ impl fmt::Display for Outcome {
             Self::Denied(error) if !error.has_verdict() => {
                 write!(f, "a gate has no verdict: {}", with_causes(error))
             }
-            Self::Denied(error) => write!(f, "denied by a gate: {error}"),
-            Self::TranslateFailed(error) => write!(f, "translator failed: {error}"),
+            Self::Denied(error) => write!(f, "denied by a gate: {}", with_causes(error)),
+            Self::TranslateFailed(error) => {
+                write!(f, "translator failed: {}", with_causes(&**error))
+            }
             Self::Panicked { stage, message } => write!(f, "{stage} panicked: {message}"),
             Self::TimedOut { stage, deadline } => {
                 write!(f, "{stage} timed out after {deadline:?}")

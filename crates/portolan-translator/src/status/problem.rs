@@ -109,7 +109,7 @@ impl Problem {
             }
             outcome @ Outcome::NoSuchGroup => (Cause::NoSuchGroup, outcome.to_string()),
             Outcome::Denied(error) => denial(error, report.deletion.is_some()),
-            Outcome::TranslateFailed(error) => (Cause::TranslatorFailed, error.to_string()),
+            Outcome::TranslateFailed(error) => (Cause::TranslatorFailed, with_causes(&**error)),
             outcome @ Outcome::Panicked { .. } => (Cause::Panicked, outcome.to_string()),
             outcome @ (Outcome::TimedOut { .. } | Outcome::NotTried) => {
                 (Cause::TimedOut, outcome.to_string())
@@ -169,7 +169,7 @@ pub(crate) fn first_reasons(reasons: &[impl fmt::Display], total: usize) -> Stri
 fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
     let reason = error.reason();
     if !error.has_verdict() {
-        (Cause::GateUnavailable, with_causes(error).to_string())
+        (Cause::GateUnavailable, with_causes(error))
     } else if is_by_guard && let Some(deletion) = reason.downcast_ref::<MassDeletion>() {
         (Cause::MassDeletion, deletion.summary())
     } else if is_by_guard && let Some(loss) = reason.downcast_ref::<EndpointLoss>() {
@@ -179,7 +179,7 @@ fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
     } else if reason.is::<MalformedResource>() {
         (Cause::Malformed, error.to_string())
     } else {
-        (Cause::GateDenied, error.to_string())
+        (Cause::GateDenied, with_causes(error))
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod awaited;
 mod bed;
+mod causes;
 mod consistency;
 mod failures;
 mod flushing;
