@@ -34,7 +34,7 @@ use crate::report::difference::{Difference, differences};
 /// If a gate denies a snapshot, the group keeps its published one. Even its endpoints no longer change, unless you
 /// [let them pass](crate::PublishLoopBuilder::with_endpoints_past_gates).
 ///
-/// Gates run on Tokio's blocking pool, and their time counts towards the deadline of the translation.
+/// Gates run on the translator's thread, and their time counts towards the deadline of the translation.
 ///
 /// Do not take a call of `check` as the sign of a publication. Gates also run for a [validation](crate::Publisher::validate), and
 /// for a snapshot that [another gate denies](crate::PastDenial).

@@ -5,7 +5,7 @@
 //! each group and each node:
 //!
 //! ```text
-//!  Publisher::publish ─▶ debounce ──▶ per group, on the blocking pool, with a deadline:
+//!  Publisher::publish ─▶ debounce ──▶ per group, on a separate thread, with a deadline:
 //!   newest model wins                  translate ──▶ unchanged? ──▶ guard, gates ──▶ SnapshotWriter::set ──▶ nodes
 //!                                          │              │               │                  │                │
 //!  GroupWatch ── a new group: at once ──▶  └──────────────┴─ PublishReport ──────────────────┘      Publisher::wait
@@ -246,6 +246,7 @@ mod report;
 mod schedule;
 mod stages;
 mod status;
+mod threads;
 pub mod tracked;
 mod translator;
 mod validate;

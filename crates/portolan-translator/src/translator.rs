@@ -38,8 +38,9 @@ pub struct Withheld(pub String);
 ///
 /// The same model and group must give the same resources, so do I/O where you build the model.
 ///
-/// The control plane calls the translator on Tokio's blocking pool, for several groups in parallel. Two calls for the same group overlap
-/// only if the first one has passed its [deadline](crate::PublishLoopBuilder::with_deadline).
+/// The control plane calls the translator on dedicated threads with an 8 MiB stack, for several groups in parallel. The
+/// translator may block, and can use Tokio's `Handle::current`. Two calls for the same group overlap only if the first
+/// one has passed its [deadline](crate::PublishLoopBuilder::with_deadline).
 pub trait Translator<M, G: GroupKey>: Send + Sync + 'static {
     /// The error of a failed translation. `anyhow::Error`, `String` and all other error types convert to it.
     type Error: Into<BoxError>;

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::GroupKey;
-use portolan_core::internal::catch_panic;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::stages::{Judgement, Stages, TranslationProgress};
@@ -69,12 +67,13 @@ async fn try_group<M: Send + Sync + 'static, G: GroupKey, D: 'static>(
     let began = Instant::now();
     let deadline = stages.deadline;
     let progress = Arc::new(TranslationProgress::default());
+    let threads = &stages.threads;
     let stages = Arc::clone(stages);
     let model = Arc::clone(model);
     let group = group.clone();
     let watched = Arc::clone(&progress);
-    let run = move || catch_panic(|| stages.dry_run(&model, &group, &watched));
-    let ended = timeout(deadline, spawn_blocking(run)).await;
+    let run = move |_thread| stages.dry_run(&model, &group, &watched);
+    let ended = timeout(deadline, threads.spawn(run)).await;
     let stage = progress.stage();
     let without_verdict = |outcome| PublishReport::new(Revision::NONE, outcome);
     let mut report = match ended {

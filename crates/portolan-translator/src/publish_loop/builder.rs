@@ -13,6 +13,7 @@ use crate::consistency::Consistency;
 use crate::publisher::{Inbox, LastReports};
 use crate::stages::Stages;
 use crate::status::Board;
+use crate::threads::Threads;
 use crate::translator::{BoxedIncremental, BoxedTranslator};
 use crate::{
     DebounceConfig, DeliveryTracker, Gate, IncrementalTranslator, MassDeletionGuard,
@@ -250,6 +251,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
             incremental: self.incremental,
             tracking,
             pool: Arc::default(),
+            threads: Threads::new(self.config.concurrency),
             writer: self.writer,
             checks_bodies: self.config.checks_bodies,
             mass_deletion_guard: self.config.mass_deletion_guard.clone(),

@@ -1,6 +1,7 @@
-//! The threads that run translations.
+//! The workers that run translations.
 //!
-//! A worker is a task of Tokio's blocking pool. The loop starts it with one job, and it continues with further ones while groups are
+//! A worker runs on one of the loop's [threads](crate::threads), and occupies a place in Tokio's blocking pool.
+//! The loop starts it with one job, and it continues with further ones while groups are
 //! queued. A task for each group would put a thread to sleep and wake it again, which costs more than a small translation.
 //! After [`TIME_SLICE`] the worker returns its thread, and the loop starts another worker behind the pool's other tasks.
 
@@ -10,12 +11,13 @@ use std::time::Duration;
 use portolan_core::GroupKey;
 use portolan_core::internal::{catch_panic, lock};
 use tokio::sync::Notify;
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::config::Config;
 use super::jobs::{End, Ended, Input, Jobs};
 use crate::stages::Stages;
+use crate::threads::Reservation;
 
 /// After this time, a worker begins no further job. In a small pool, the program's other tasks wait for the thread, and so do the
 /// other workers, whose deadlines run already.
@@ -66,8 +68,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Workers<M,
             // The deadline of the first job runs from now, so it also ends the wait for a thread of a full pool.
             let id = input.id;
             let shared = Arc::clone(&self.shared);
+            let work = move |thread| shared.work(input, thread);
             // Tokio panics if the system denies a thread.
-            if catch_panic(|| spawn_blocking(move || shared.work(input))).is_err() {
+            if catch_panic(|| self.shared.stages.threads.spawn(work)).is_err() {
                 without_thread.extend(self.jobs().cancel(now, id));
             }
         }
@@ -100,21 +103,26 @@ impl<M, G: GroupKey, D> Drop for Workers<M, G, D> {
 
 impl<M, G: GroupKey, D> Shared<M, G, D> {
     /// The life of a worker.
-    fn work(&self, first: Input<M, G, D>) {
+    fn work(&self, mut input: Input<M, G, D>, thread: Reservation) {
         let slice_end = self.epoch.elapsed() + TIME_SLICE;
-        let mut next = Some(first);
-        while let Some(input) = next {
+        loop {
             let id = input.id;
             let end = self.run(input);
             let mut jobs = lock(&self.jobs);
-            next = jobs.continue_after(self.epoch.elapsed(), id, end, slice_end);
-            // The last result of a worker does not wait for a batch, which may never be complete.
-            let wakes_loop = next.is_none() || jobs.has_results_for_loop();
+            let Some(next) = jobs.continue_after(self.epoch.elapsed(), id, end, slice_end) else {
+                // The lock still hides the result, so the job that follows it finds this thread idle.
+                drop(thread);
+                break;
+            };
+            input = next;
+            let wakes_loop = jobs.has_results_for_loop();
             drop(jobs);
             if wakes_loop {
                 self.wake_loop.notify_one();
             }
         }
+        // The last result of a worker does not wait for a batch, which may never be complete.
+        self.wake_loop.notify_one();
     }
 
     fn run(&self, input: Input<M, G, D>) -> End {

@@ -1,4 +1,4 @@
-//! The stages from a model to a snapshot that may be published. They run on a thread of the blocking pool.
+//! The stages from a model to a snapshot that may be published. They run on one of the loop's [`Threads`].
 
 mod gates;
 pub(crate) mod malformed;
@@ -17,6 +17,7 @@ use crate::consistency::{Consistency, Findings};
 use crate::gate::run_repairs;
 use crate::publish_loop::reader_of_references::ReaderOfReferences;
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
+use crate::threads::Threads;
 use crate::tracked::{Assembly, Tracking};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
 use crate::{
@@ -32,6 +33,7 @@ pub(crate) struct Stages<M, G: GroupKey, D> {
     pub(crate) tracking: Option<Tracking<M, G>>,
     /// Lets the groups share equal resources and sets.
     pub(crate) pool: Arc<Pool>,
+    pub(crate) threads: Arc<Threads>,
     pub(crate) writer: Arc<dyn SnapshotWriter<G>>,
     pub(crate) checks_bodies: bool,
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
@@ -377,6 +379,7 @@ mod tests {
             incremental: None,
             tracking: None,
             pool: Arc::default(),
+            threads: Threads::new(0),
             writer: slot,
             checks_bodies: true,
             mass_deletion_guard: Some(MassDeletionGuard::default()),

@@ -17,6 +17,7 @@ mod notices;
 mod publishing;
 mod reports;
 mod retries;
+mod threads;
 mod timing;
 mod waiting;
 mod workers;
