@@ -15,6 +15,7 @@ const MAX_REPEATED_BYTES: usize = 16 * 1024 * 1024;
 
 pub(super) fn parse_yaml<T>(
     text: &str,
+    max_depth: usize,
     then: &mut dyn FnMut(Parsed<'_>) -> T,
 ) -> Result<T, Remark> {
     check_line_ends(text)?;
@@ -22,7 +23,7 @@ pub(super) fn parse_yaml<T>(
     let mut repeated = 0;
     let mut unindented = None;
     loop {
-        let error = match yaml::parse(&text) {
+        let error = match yaml::parse(&text, max_depth) {
             Ok(parsed) => return Ok(then(parsed)),
             Err(Error::Syntax(error)) => error,
             Err(error) => return Err(error.into()),

@@ -49,21 +49,35 @@ pub(crate) fn parse<T>(
     let extension = file.extension().unwrap_or_default();
     let has_extension = |name| extension.eq_ignore_ascii_case(name);
     if has_extension("yaml") || has_extension("yml") {
-        return lenient::parse_yaml(&text, &mut then)?;
+        return lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut then)?;
     }
     let (at, reason) = match json::parse(&text) {
         Ok(parsed) => return then(parsed),
         Err(error) => error,
     };
     if !has_extension("json") {
-        return lenient::parse_yaml(&text, &mut then)?;
+        return lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut then)?;
     }
-    let as_yaml = lenient::parse_yaml(&text, &mut |mut parsed| {
+    let as_yaml = lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut |mut parsed| {
         let warning = format!("is not JSON ({reason}), and is read as YAML; rename it to .yaml");
         parsed.warnings.push((at, warning));
         then(parsed)
     });
     as_yaml.map_err(|_| (at, reason))?
+}
+
+/// Parses YAML that has at most `max_depth` levels, including those of aliases. Returns `None` for a deeper text,
+/// without recursing any further into it.
+pub(crate) fn parse_shallow_yaml<T>(
+    text: &str,
+    max_depth: usize,
+    then: &mut dyn FnMut(Parsed<'_>) -> T,
+) -> Result<Option<T>, Remark> {
+    let decoded = encoding::decode(text.as_bytes())?;
+    match lenient::parse_yaml(&decoded.text, max_depth, then) {
+        Err((_, reason)) if reason == too_deep() => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Finds a key or a string with bytes that were not text. Such bytes are harmless only in comments.

@@ -21,10 +21,11 @@ pub(super) enum Error {
     Content(Remark),
 }
 
-pub(super) fn parse(text: &str) -> Result<Parsed<'_>, Error> {
+pub(super) fn parse(text: &str, max_depth: usize) -> Result<Parsed<'_>, Error> {
     let options = options! { emit_comments: false };
     let mut builder = Builder {
         text,
+        max_depth,
         events: Parser::new_from_str_with_options(text, options),
         anchors: HashMap::new(),
         nodes: Vec::new(),
@@ -52,6 +53,7 @@ pub(super) fn parse(text: &str) -> Result<Parsed<'_>, Error> {
 
 struct Builder<'t> {
     text: &'t str,
+    max_depth: usize,
     events: Parser<'t, StrInput<'t>>,
     /// The anchors whose value has ended, by the parser's id.
     anchors: HashMap<usize, Anchor<'t>>,
@@ -100,6 +102,7 @@ impl<'t> Builder<'t> {
         let before = self.size();
         let outside = std::mem::replace(&mut self.deepest, depth);
         self.written.values += 1;
+        self.check_depth(at, depth)?;
         check_limits(at, depth, self.written.values).map_err(Error::Content)?;
         let node = match event {
             Event::Alias(id) => self.alias(id, at, depth)?,
@@ -132,6 +135,13 @@ impl<'t> Builder<'t> {
         Ok(node)
     }
 
+    fn check_depth(&self, at: Position, depth: usize) -> Result<(), Error> {
+        if depth > self.max_depth {
+            return Err(Error::Content((at, too_deep())));
+        }
+        Ok(())
+    }
+
     fn size(&self) -> Size {
         Size {
             values: self.written.values + self.repeated.values,
@@ -149,7 +159,7 @@ impl<'t> Builder<'t> {
         self.repeated.values += anchor.size.values;
         self.repeated.bytes += anchor.size.bytes;
         self.deepest = depth + anchor.height;
-        check_limits(at, self.deepest, 0).map_err(Error::Content)?;
+        self.check_depth(at, self.deepest)?;
         if self.repeated.values > VALUES || self.repeated.bytes > BYTES {
             let reason = format!("aliases exceed the limit of {VALUES} values or {BYTES} bytes");
             return Err(Error::Content((at, reason)));

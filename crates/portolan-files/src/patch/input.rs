@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::error::Fault;
 use crate::encode::Encoder;
-use crate::parse::{CheckedValue, Parsed, check_length, parse};
+use crate::parse::{CheckedValue, Parsed, check_length, parse, parse_shallow_yaml};
 use crate::problem::Problems;
 use crate::reader::with_large_stack;
 use crate::schema::Schema;
@@ -32,39 +32,30 @@ impl Input<'_> {
         match self {
             Self::Fields(value) => {
                 let value = CheckedValue::new(value)?;
-                with_stack_for(value.depth, || target.patched(&value.tree()))
+                let patch = || target.patched(&value.tree());
+                if value.depth <= MAX_SHALLOW_DEPTH {
+                    patch()
+                } else {
+                    on_large_stack(patch)
+                }
             }
-            Self::Yaml(text) => {
-                check_length(text.len())?;
-                with_stack_for(depth_bound(text), || {
-                    let name = Path::new("patch.yaml");
-                    parse(name, text.as_bytes(), &mut |parsed| {
-                        target.patched_by_yaml(parsed)
-                    })?
-                })
-            }
+            Self::Yaml(text) => target.patched_by_yaml(text),
         }
     }
 }
 
 impl Target<'_> {
-    fn patched_by_yaml(self, parsed: Parsed<'_>) -> Result<Vec<u8>, Fault> {
-        if let Some(warning) = parsed.warnings.into_iter().next() {
-            return Err(warning.into());
-        }
-        if let Some(at) = parsed.unknown_tag {
-            let reason = "YAML reads a word that starts with `!` as a tag, and drops it; put the text in quotes";
-            return Err((at, reason.to_owned()).into());
-        }
-        let mut documents = parsed.documents;
-        documents.retain(|document| !matches!(document.value, Value::Blank));
-        match &documents[..] {
-            [] => Ok(self.encoded.to_vec()),
-            [document] => self.patched(document),
-            [_, second, ..] => {
-                let reason = "a second document; apply each one with a call of its own";
-                Err((second.at, reason.to_owned()).into())
-            }
+    fn patched_by_yaml(self, text: &str) -> Result<Vec<u8>, Fault> {
+        check_length(text.len())?;
+        let mut patch = |parsed: Parsed<'_>| {
+            let Some(document) = only_document(parsed)? else {
+                return Ok(self.encoded.to_vec());
+            };
+            self.patched(&document)
+        };
+        match parse_shallow_yaml(text, MAX_SHALLOW_DEPTH, &mut patch)? {
+            Some(result) => result,
+            None => on_large_stack(|| parse(Path::new("patch.yaml"), text.as_bytes(), &mut patch)?),
         }
     }
 
@@ -92,19 +83,57 @@ impl Target<'_> {
     }
 }
 
-fn with_stack_for(
-    depth: usize,
-    work: impl FnOnce() -> Result<Vec<u8>, Fault> + Send,
-) -> Result<Vec<u8>, Fault> {
-    if depth <= MAX_SHALLOW_DEPTH {
-        return work();
+/// Returns `None` for a text without content.
+fn only_document(parsed: Parsed<'_>) -> Result<Option<Node<'_>>, Fault> {
+    if let Some(warning) = parsed.warnings.into_iter().next() {
+        return Err(warning.into());
     }
+    if let Some(at) = parsed.unknown_tag {
+        let reason =
+            "YAML reads a word that starts with `!` as a tag, and drops it; put the text in quotes";
+        return Err((at, reason.to_owned()).into());
+    }
+    let mut documents = parsed.documents;
+    documents.retain(|document| !matches!(document.value, Value::Blank));
+    if let Some(second) = documents.get(1) {
+        let reason = "a second document; apply each one with a call of its own";
+        return Err((second.at, reason.to_owned()).into());
+    }
+    Ok(documents.pop())
+}
+
+fn on_large_stack(work: impl FnOnce() -> Result<Vec<u8>, Fault> + Send) -> Result<Vec<u8>, Fault> {
     let result = with_large_stack(work);
     result.map_err(|error| Fault::new(format!("cannot start a thread to read it: {error}")))?
 }
 
-/// No less than the depth of the YAML, also through aliases: each object and each list has one of these characters to itself.
-fn depth_bound(yaml: &str) -> usize {
-    let starts_level = |byte: &u8| matches!(byte, b':' | b'?' | b'-' | b'[' | b'{');
-    yaml.bytes().filter(starts_level).count()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn needs_thread(text: &str) -> bool {
+        parse_shallow_yaml(text, MAX_SHALLOW_DEPTH, &mut |_| ())
+            .unwrap()
+            .is_none()
+    }
+
+    fn nested(levels: usize, value: &str) -> String {
+        format!("{}{value}{}", "[".repeat(levels), "]".repeat(levels))
+    }
+
+    #[test]
+    fn a_long_flat_patch_needs_no_thread() {
+        let lines: Vec<_> = (0..500)
+            .map(|at| format!("key-{at}: '[%REQ(X-PATH?:PATH)%]'"))
+            .collect();
+        assert!(!needs_thread(&lines.join("\n")));
+    }
+
+    #[test]
+    fn a_deep_patch_needs_a_thread_even_if_aliases_hide_its_depth() {
+        assert!(!needs_thread(&nested(MAX_SHALLOW_DEPTH, "1")));
+        assert!(needs_thread(&nested(MAX_SHALLOW_DEPTH + 1, "1")));
+        let aliased = format!("a: &a {}\nb: {}", nested(30, "1"), nested(30, "*a"));
+        assert!(needs_thread(&aliased));
+    }
 }
