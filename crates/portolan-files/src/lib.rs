@@ -74,6 +74,8 @@ pub use local_references::LocalReference;
 #[doc(hidden)]
 pub use merge::is_repetition;
 pub use merge::{Merged, merge};
+#[doc(hidden)]
+pub use patch::PatchCache;
 pub use patch::{FieldsExt, PatchError, typed_config};
 pub use place::Place;
 pub use printer::Printer;

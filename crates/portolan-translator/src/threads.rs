@@ -7,6 +7,7 @@
 //! Idle threads stay until the loop ends. A replacement could be assigned another arena, and the memory of a program
 //! with infrequent changes would grow again.
 
+use std::any::Any;
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
 use std::{io, thread};
@@ -18,6 +19,9 @@ use tokio::task::{JoinHandle, spawn_blocking};
 /// The usual size of a main thread's stack. The runtime's own setting is not visible from here.
 const MIN_STACK: usize = 8 << 20;
 
+/// Sets up thread-local state for a piece of work, until the returned guard is dropped.
+pub(crate) type EnterScope = fn() -> Box<dyn Any>;
+
 type Task = Box<dyn FnOnce() + Send>;
 
 /// A pool that starts threads on demand. A thread ends when the sender of its channel is dropped.
@@ -26,6 +30,7 @@ pub(crate) struct Threads {
     /// The thread that was idle last is at the end.
     idle: Mutex<Vec<Sender<Task>>>,
     max_idle: usize,
+    enter_scope: Option<EnterScope>,
 }
 
 /// Keeps other work off a thread. Drop it before announcing a result, so that the next translation reuses the thread.
@@ -35,10 +40,11 @@ pub(crate) struct Reservation {
 }
 
 impl Threads {
-    pub(crate) fn new(max_idle: usize) -> Arc<Self> {
+    pub(crate) fn new(max_idle: usize, enter_scope: Option<EnterScope>) -> Arc<Self> {
         Arc::new(Self {
             idle: Mutex::default(),
             max_idle,
+            enter_scope,
         })
     }
 
@@ -61,6 +67,7 @@ impl Threads {
             let (finished, result) = mpsc::channel();
             let task = Box::new(move || {
                 let _context = runtime.enter();
+                let _scope = reservation.pool.enter_scope.map(|enter| enter());
                 let _ = finished.send(catch_panic(|| work(reservation)));
             });
             // If the thread has died, the task is dropped, and `recv` fails.

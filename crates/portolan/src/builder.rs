@@ -352,6 +352,9 @@ where
                 .with_servers_references(references, is_users);
         #[cfg(feature = "metrics")]
         let publish_loop = publish_loop.with_observer(times);
+        #[cfg(feature = "files")]
+        let publish_loop =
+            publish_loop.with_translation_scope(|| Box::new(portolan_files::PatchCache::enable()));
         let (publisher, publish_loop) = publish_loop.with_tracker(tracker).build();
         let server_dropped = Box::pin(xds.dropped());
         #[cfg(not(all(feature = "admin", feature = "metrics")))]

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::cache;
 use super::error::Fault;
 use crate::encode::Encoder;
 use crate::parse::{CheckedValue, Parsed, check_length, parse, parse_shallow_yaml};
@@ -47,10 +48,15 @@ impl Input<'_> {
 impl Target<'_> {
     fn patched_by_yaml(self, text: &str) -> Result<Vec<u8>, Fault> {
         check_length(text.len())?;
+        if let Some(document) = cache::get(text) {
+            return self.patched(&document);
+        }
         let mut patch = |parsed: Parsed<'_>| {
             let Some(document) = only_document(parsed)? else {
                 return Ok(self.encoded.to_vec());
             };
+            // The thread for a deep patch has no cache, so every cached document fits its caller's stack.
+            cache::insert(text, &document);
             self.patched(&document)
         };
         match parse_shallow_yaml(text, MAX_SHALLOW_DEPTH, &mut patch)? {

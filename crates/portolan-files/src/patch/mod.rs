@@ -2,6 +2,7 @@
 //!
 //! Generated messages have no reflection. So the message is encoded, `encode/patch/` changes the bytes, and the result is decoded.
 
+mod cache;
 mod error;
 mod input;
 mod long_list;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use portolan_types::Any;
 use prost::{Message, Name};
 
+pub use self::cache::PatchCache;
 use self::error::Fault;
 pub use self::error::PatchError;
 use self::input::{Input, Target};
@@ -72,7 +74,8 @@ use self::long_list::SetAside;
 /// # Cost
 ///
 /// The first patch of a process loads the schema. Each patch encodes its message and decodes the result, without the hosts,
-/// routes, filter chains or endpoints in it. So their number does not matter.
+/// routes, filter chains or endpoints in it. Their number therefore does not matter. In a `ControlPlane`, a YAML
+/// text that you apply in a loop is parsed once per translation.
 pub trait FieldsExt: Message + Name + Default {
     /// Merges these fields into the message.
     ///

@@ -13,7 +13,7 @@ use crate::consistency::Consistency;
 use crate::publisher::{Inbox, LastReports};
 use crate::stages::Stages;
 use crate::status::Board;
-use crate::threads::Threads;
+use crate::threads::{EnterScope, Threads};
 use crate::translator::{BoxedIncremental, BoxedTranslator};
 use crate::{
     DebounceConfig, DeliveryTracker, Gate, IncrementalTranslator, MassDeletionGuard,
@@ -123,6 +123,13 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     pub fn with_servers_references(mut self, reader: Arc<dyn References>, is_users: bool) -> Self {
         let reader = Some(reader);
         self.references = ReaderOfReferences { reader, is_users };
+        self
+    }
+
+    /// Calls `enter` on a thread before it starts translating, and drops the result when the thread becomes idle.
+    #[doc(hidden)]
+    pub fn with_translation_scope(mut self, enter: EnterScope) -> Self {
+        self.config.enter_scope = Some(enter);
         self
     }
 
@@ -251,7 +258,7 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
             incremental: self.incremental,
             tracking,
             pool: Arc::default(),
-            threads: Threads::new(self.config.concurrency),
+            threads: Threads::new(self.config.concurrency, self.config.enter_scope),
             writer: self.writer,
             checks_bodies: self.config.checks_bodies,
             mass_deletion_guard: self.config.mass_deletion_guard.clone(),

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use crate::threads::EnterScope;
 use crate::{DebounceConfig, MassDeletionGuard};
 
 /// The settings of a [`PublishLoop`](crate::PublishLoop), which its [builder](crate::PublishLoopBuilder) describes.
@@ -9,6 +10,7 @@ pub(crate) struct Config {
     pub(crate) debounce: Option<DebounceConfig>,
     pub(crate) deadline: Duration,
     pub(crate) concurrency: usize,
+    pub(crate) enter_scope: Option<EnterScope>,
     pub(crate) linger: Duration,
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
     pub(crate) checks_bodies: bool,
@@ -30,6 +32,7 @@ impl Default for Config {
             debounce: None,
             deadline: Duration::from_secs(10),
             concurrency: 4,
+            enter_scope: None,
             linger: Duration::from_secs(60),
             mass_deletion_guard: Some(MassDeletionGuard::default()),
             checks_bodies: true,

@@ -379,7 +379,7 @@ mod tests {
             incremental: None,
             tracking: None,
             pool: Arc::default(),
-            threads: Threads::new(0),
+            threads: Threads::new(0, None),
             writer: slot,
             checks_bodies: true,
             mass_deletion_guard: Some(MassDeletionGuard::default()),
