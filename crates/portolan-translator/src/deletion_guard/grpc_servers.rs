@@ -1,10 +1,13 @@
 //! The listeners of xDS-enabled gRPC servers. There is one for each address, so they come and go like endpoints.
 //!
 //! A denial of their loss would also withhold the listeners of the next deployment, but not its endpoints. Each call would then fail.
+//! The loss of *all* servers counts like any other, because it usually comes from a registry that returned an empty list.
 
 use portolan_core::internal::GRPC_SERVER_PREFIX;
 use portolan_core::well_known::LISTENER;
 use portolan_core::{ResourceSet, TypeUrl};
+
+use crate::report::difference::Difference;
 
 /// The resources that a count includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +32,20 @@ pub(crate) fn count_others(type_url: &TypeUrl, set: &ResourceSet) -> usize {
         return set.len();
     }
     set.len() - set.starting_with(GRPC_SERVER_PREFIX).count()
+}
+
+/// Whether the group had server listeners, and none is left.
+pub(crate) fn are_all_lost(difference: &Difference) -> bool {
+    let Some((before, _)) = &difference.before else {
+        return false;
+    };
+    let after = &difference.after;
+    if difference.type_url != LISTENER || after.starting_with(GRPC_SERVER_PREFIX).next().is_some() {
+        return false;
+    }
+    let mut servers = before.starting_with(GRPC_SERVER_PREFIX).peekable();
+    // A server keeps its listener while the name is pending.
+    servers.peek().is_some() && servers.all(|server| !after.is_pending(server.name()))
 }
 
 #[cfg(test)]
@@ -101,7 +118,22 @@ mod tests {
                 assert!(denied.is_none(), "{next:?}");
             }
         }
-        assert!(denial(group(0..12, 0..4), group(0..0, 0..2)).is_none());
+        assert!(denial(group(0..12, 0..4), group(0..1, 0..2)).is_none());
+    }
+
+    #[test]
+    fn losing_all_grpc_servers_is_denied_although_other_listeners_remain() {
+        for others in [0..4, 0..3] {
+            let (deletion, _) = denial(group(0..12, 0..4), group(0..0, others)).unwrap();
+            assert!(deletion.to_string().contains("10.0.0.0:80"), "{deletion}");
+        }
+    }
+
+    #[test]
+    fn the_floor_and_the_percentage_apply_to_the_loss_of_all_grpc_servers() {
+        assert!(denial(group(0..8, 0..1), group(0..0, 0..1)).is_none());
+        assert!(denial(group(0..9, 0..1), group(0..0, 0..1)).is_some());
+        assert!(denial(group(0..12, 0..12), group(0..0, 0..12)).is_none());
     }
 
     #[test]
@@ -132,7 +164,7 @@ mod tests {
         };
         assert_eq!(id(0..12, 0..2), id(0..11, 0..2));
         assert_eq!(id(0..12, 0..2), id(20..22, 0..2));
-        assert_eq!(id(0..12, 0..2), id(0..0, 0..2));
+        assert_ne!(id(0..12, 0..2), id(0..0, 0..2));
         assert_ne!(id(0..12, 0..2), id(0..12, 0..1));
     }
 

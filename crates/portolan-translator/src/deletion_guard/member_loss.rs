@@ -319,6 +319,15 @@ mod tests {
     }
 
     #[test]
+    fn the_chains_of_grpc_servers_count_if_no_server_is_left() {
+        const SERVER: &str = "grpc/server?xds.resource.listening_address=10.0.0.1:80";
+        let servers = (LISTENER, SERVER, named(3, 7, 0..12));
+        let clients = || (LISTENER, "api", Vec::new());
+        let text = denial([servers, clients()], [clients()]).unwrap();
+        assert!(text.contains("12 of 12"), "{text}");
+    }
+
+    #[test]
     fn deleting_most_filter_chains_is_denied() {
         let listener = |chains| [(LISTENER, "l", named(3, 7, chains))];
         let text = denial(listener(0..12), listener(0..1)).unwrap();

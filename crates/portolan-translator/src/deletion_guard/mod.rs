@@ -27,7 +27,8 @@ use crate::{DeletionId, EndpointLoss, Gate, GateError, Names, Proposal};
 ///   sets lose half of their resources in normal changes.
 ///
 /// The listeners of gRPC servers, whose names start with `grpc/server?xds.resource.listening_address=`, come and go like endpoints. So
-/// the second rule denies a loss of listeners only if more than half of the other listeners are lost too.
+/// the second rule denies a loss of listeners only if more than half of the other listeners are lost too, or if no server
+/// listener is left.
 ///
 /// The guard allows the first publication of a group, and ignores types that the new snapshot does not cover. It counts
 /// resources, not their content, unless you enable the count of [virtual hosts and filter chains](Self::with_hosts_and_chains)
@@ -105,7 +106,7 @@ impl MassDeletionGuard {
     /// and to its filter chains. Default: a route configuration that loses all its hosts counts as changed.
     ///
     /// The guard counts by name, so a host or chain can move to another resource. A chain without a name is known by its match.
-    /// The hosts and chains of gRPC servers do not cause a denial.
+    /// The hosts and chains of gRPC servers cause a denial only if no server listener is left.
     #[must_use]
     pub fn with_hosts_and_chains(mut self) -> Self {
         self.counts_members = true;
@@ -169,7 +170,8 @@ impl MassDeletionGuard {
         if *type_url == LOCALITY_ENDPOINT && self.loss(difference).is_none() {
             return;
         }
-        let servers_are_reason = self.leaves_none(difference);
+        let servers_are_reason =
+            grpc_servers::are_all_lost(difference) && self.loss(difference).is_some();
         for name in difference.lost() {
             if servers_are_reason || !is_server_listener(type_url, name) {
                 (type_url.as_str(), name.as_str()).hash(id);
@@ -194,9 +196,16 @@ impl MassDeletionGuard {
         proposal: &Proposal<'_, G>,
         id: &mut DefaultHasher,
     ) -> Option<Loss> {
-        let (_, held) = self.most_members(kind, Counted::All, proposal)?;
+        let (lost, held) = self.most_members(kind, Counted::All, proposal)?;
         if held < self.floor {
             return None;
+        }
+        if proposal
+            .differences()
+            .iter()
+            .any(grpc_servers::are_all_lost)
+        {
+            return Some(Loss::of(kind.type_url(), held, &lost, id));
         }
         let (lost, held) = self.most_members(kind, Counted::WithoutGrpcServers, proposal)?;
         Some(Loss::of(kind.type_url(), held, &lost, id))
@@ -272,14 +281,16 @@ impl MassDeletionGuard {
         others.retain(|name| !is_server_listener(type_url, name));
 
         let is_emptied = !lost.is_empty() && self.leaves_none(difference);
+        let loses_most_others =
+            self.is_most(others.len(), grpc_servers::count_others(type_url, before));
         let loses_most = held >= self.floor
             && self.is_most(lost.len(), held)
-            && self.is_most(others.len(), grpc_servers::count_others(type_url, before));
+            && (loses_most_others || grpc_servers::are_all_lost(difference));
         if !is_emptied && !loses_most {
             return None;
         }
         // The names of many servers would displace those that the operator must decide about.
-        let shown = if others.is_empty() { &lost } else { &others };
+        let shown = if loses_most_others { &others } else { &lost };
         Some(Loss {
             type_url: type_url.clone(),
             held,
