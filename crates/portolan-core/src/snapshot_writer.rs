@@ -39,9 +39,28 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     #[doc(hidden)]
     fn model_arrived(&self) {}
 
-    /// The translator returned an error for the group.
+    /// The translator returned an error that means a removed group. A snapshot from before the restart must be deleted.
     #[doc(hidden)]
     fn translation_failed(&self, _group: &K) {}
+
+    /// The translator returned an error for a registered group. A snapshot from before the restart stays stored and served.
+    #[doc(hidden)]
+    fn keep_stored(&self, group: &K) {
+        self.translation_failed(group);
+    }
+
+    /// The translator returned an error for a group that may have been removed. A snapshot from before the restart must be neither
+    /// stored nor served, but the group's history returns with the next `set`.
+    #[doc(hidden)]
+    fn suspend_stored(&self, group: &K) {
+        self.translation_failed(group);
+    }
+
+    /// Whether `set` can affect the nodes of other replicas.
+    #[doc(hidden)]
+    fn has_shared_decisions(&self) -> bool {
+        false
+    }
 
     /// A translation of the group has passed the gates. Its snapshot is set, or equals the last one.
     #[doc(hidden)]

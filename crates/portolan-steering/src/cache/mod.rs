@@ -13,7 +13,7 @@ use portolan_core::{
 
 use crate::cache::view::SteeredView;
 use crate::commands::Steering;
-use crate::group::Stream;
+use crate::group::{Group, Stream};
 use crate::registry::Lease;
 use crate::store::Removal;
 
@@ -140,6 +140,24 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
     fn translation_failed(&self, group: &H::Key) {
         self.lease(group)
             .clear_if(Removal::Revoked, |group| group.is_restored());
+    }
+
+    fn keep_stored(&self, group: &H::Key) {
+        let name = self.writer.group_name(group);
+        if let Some(driver) = self.steering.groups.find(&name, group) {
+            driver.change(Group::keep_registered);
+        }
+    }
+
+    fn suspend_stored(&self, group: &H::Key) {
+        let lease = self.lease(group);
+        if lease.suspend_restored() {
+            self.limit_histories(&lease);
+        }
+    }
+
+    fn has_shared_decisions(&self) -> bool {
+        self.steering.groups.settings.is_shared
     }
 
     fn group_ended(&self, group: &H::Key) {

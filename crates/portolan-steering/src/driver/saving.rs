@@ -89,7 +89,7 @@ impl Driver {
     /// group without nodes, so that a rollback works if the deletion was a mistake.
     pub(crate) fn end(&self) {
         let write = self.change(|group| {
-            if group.has_ended() || group.newest_model().is_none() {
+            if group.is_deleted() || group.newest_model().is_none() {
                 return None;
             }
             group.end();
@@ -102,6 +102,21 @@ impl Driver {
         if let Some((disk, number)) = self.stores.disk.as_ref().zip(write) {
             disk.wait(&self.receipt, number);
         }
+    }
+
+    /// Like [`end`](Self::end), but only for a group that has no model from the publisher. Returns whether the group was suspended.
+    pub(crate) fn suspend_restored(&self) -> bool {
+        let write = self.change(|group| {
+            if group.has_ended() || !group.is_restored() {
+                return None;
+            }
+            group.suspend();
+            Some(self.save(group, Removal::Revoked, Cause::Change))
+        });
+        if let Some((disk, number)) = self.stores.disk.as_ref().zip(write) {
+            disk.wait(&self.receipt, number);
+        }
+        write.is_some()
     }
 
     /// Whether an orderly stop stores the nodes that need no re-send.

@@ -220,7 +220,7 @@ impl StoredKey for GroupKey<'_> {
             if !group.streams.is_empty() || record.last_used.is_none() {
                 record.last_used = Some(clock.time());
             }
-            let needed = needed_secrets(&proposal.state, group.has_ended());
+            let needed = needed_secrets(&proposal.state, group.is_deleted());
             self.secrets = driver.stores.records.permitted_secrets(needed);
             proposal
         });

@@ -19,6 +19,8 @@ pub(crate) struct Retention {
     /// The last time at which the group had a stream. The epoch if it never had one.
     last_used: SystemTime,
     parked: Option<Parked>,
+    /// Whether the publisher has registered the group, and relies on its stored model. Never set while the group is parked.
+    is_registered: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +35,8 @@ pub(crate) enum ParkedBecause {
     Unused,
     /// The model no longer has the group.
     Ended,
+    /// The translator failed before the group had a model. Other replicas may still serve the group, so its record keeps its secrets.
+    Suspended,
 }
 
 impl Retention {
@@ -40,6 +44,7 @@ impl Retention {
         Self {
             last_used: state.archive.last_use(state.settings.clock.time()),
             parked: None,
+            is_registered: false,
         }
     }
 
@@ -91,18 +96,31 @@ impl Retention {
             None => state.settings.clock.elapsed(),
         };
         self.parked = Some(Parked { since, reason });
+        self.is_registered = false;
         true
     }
 
     pub(crate) fn unpark(&mut self) {
         self.parked = None;
+        self.is_registered = false;
+    }
+
+    pub(crate) fn set_registered(&mut self, is_registered: bool) {
+        self.is_registered = is_registered;
     }
 
     pub(crate) fn is_parked(&self) -> bool {
         self.parked.is_some()
     }
 
+    /// Whether the group must be neither served nor stored until its next model.
     pub(crate) fn has_ended(&self) -> bool {
+        self.parked
+            .is_some_and(|parked| parked.reason != ParkedBecause::Unused)
+    }
+
+    /// Whether the model is known not to have the group.
+    pub(crate) fn is_deleted(&self) -> bool {
         self.parked
             .is_some_and(|parked| parked.reason == ParkedBecause::Ended)
     }
@@ -113,7 +131,7 @@ impl Retention {
         let is_newly_parked = self
             .parked
             .is_some_and(|parked| now < parked.since + RETENTION);
-        (is_newly_parked && has_only_copy(state)) || self.keeps_history(state)
+        self.is_registered || (is_newly_parked && has_only_copy(state)) || self.keeps_history(state)
     }
 }
 

@@ -83,3 +83,19 @@ async fn the_record_of_a_group_that_no_replica_has_loses_its_keys_after_a_day() 
     run(&mut [], 1).await;
     assert_eq!(replica.status().served, good);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_group_without_nodes_does_not_expire_while_it_is_registered_and_failing() {
+    for is_registered in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        drop(fleet(crate::disk::on_disk(&directory), 0).await);
+        let replica = Replica::start(crate::disk::on_disk(&directory));
+        replica.0.model_arrived();
+        let _ = replica.0.set(&"other".to_owned(), model("a"));
+        if is_registered {
+            replica.0.keep_stored(&GROUP.to_owned());
+        }
+        pass_hours(3).await;
+        assert_eq!(replica.0.get(&GROUP.to_owned()).is_some(), is_registered);
+    }
+}

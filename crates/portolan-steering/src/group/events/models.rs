@@ -57,9 +57,19 @@ impl Group {
     /// The translation has given no model, so the stored one stays in use.
     pub(crate) fn keep_restored(&mut self) {
         self.state.has_stored_config |= self.is_restored();
+        self.retention.set_registered(false);
         if self.state.origin == Origin::DiskUntilTranslated {
             self.state.origin = Origin::Disk;
             self.retention.unpark();
+        }
+    }
+
+    /// The translator has failed for a registered group, so the stored model stays in use, also without nodes.
+    pub(crate) fn keep_registered(&mut self) {
+        // An error must not revive a snapshot that the publisher has already deleted.
+        if self.is_restored() && !self.has_ended() && !self.is_only_history() {
+            self.keep_restored();
+            self.retention.set_registered(true);
         }
     }
 
@@ -334,6 +344,13 @@ impl Group {
         }
     }
 
+    /// The model may no longer have the group. Only a new model serves it again.
+    pub(crate) fn suspend(&mut self) {
+        if !self.park_because(ParkedBecause::Suspended) {
+            self.clear();
+        }
+    }
+
     pub(crate) fn clear(&mut self) {
         let archive = &mut self.state.archive;
         archive.history.clear();
@@ -349,6 +366,10 @@ impl Group {
 
     pub(crate) fn has_ended(&self) -> bool {
         self.retention.has_ended()
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.retention.is_deleted()
     }
 
     pub(crate) fn is_parked(&self) -> bool {
