@@ -27,6 +27,14 @@ pub(crate) enum GroupChange<G> {
     Abandoned(G),
 }
 
+impl<G> GroupChange<G> {
+    pub(crate) fn group(&self) -> &G {
+        match self {
+            Self::Added(group, _) | Self::Removed(group) | Self::Abandoned(group) => group,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Shared<G> {
     state: Mutex<State<G>>,
@@ -102,6 +110,14 @@ impl<G: GroupKey> WatchedGroups<G> {
 
     pub(crate) fn registrar(&self) -> Registrar<G> {
         Registrar(Arc::clone(&self.0))
+    }
+
+    pub(crate) fn is_registered(&self, group: &G) -> bool {
+        let state = self.0.lock();
+        state
+            .entries
+            .get(group)
+            .is_some_and(|entry| entry.registered)
     }
 
     /// Returns the changes since the last call, sorted by group.

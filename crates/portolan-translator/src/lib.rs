@@ -238,6 +238,7 @@ mod delivery_tracker;
 mod endpoint_list;
 mod gate;
 mod group_watch;
+mod last_accepted;
 mod model_source;
 mod past_denial;
 mod publish_loop;

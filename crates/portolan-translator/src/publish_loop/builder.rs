@@ -1,6 +1,6 @@
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan_core::{GroupKey, References, SnapshotWriter};
@@ -10,6 +10,7 @@ use super::PublishLoop;
 use super::config::Config;
 use super::reader_of_references::ReaderOfReferences;
 use crate::consistency::Consistency;
+use crate::last_accepted::LastAccepted;
 use crate::publisher::{Inbox, LastReports};
 use crate::stages::Stages;
 use crate::status::Board;
@@ -133,6 +134,14 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
         self
     }
 
+    /// For a source that puts the last valid resources into each model, and reports other faults as [`Withheld`](crate::Withheld).
+    /// The loop then keeps no earlier model, and any other translator error deletes a stored group, even a registered one.
+    #[doc(hidden)]
+    pub fn with_last_good_in_source(mut self) -> Self {
+        self.config.source_keeps_last_good = true;
+        self
+    }
+
     /// Removes the [checks](Self::with_checks), for example the default ones of a `ControlPlane`.
     pub fn without_checks(mut self) -> Self {
         self.consistency = Consistency::default();
@@ -252,11 +261,16 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
         let board = Arc::new(Board::new(
             tracking.as_ref().map(|tracking| &tracking.groups),
         ));
+        // Tracked parts only exist for the newest model, and other replicas would take an older model for a new change.
+        let keeps_model = tracking.is_none()
+            && !self.writer.has_shared_decisions()
+            && !self.config.source_keeps_last_good;
         let stages = Arc::new(Stages {
             translator: self.translator,
             endpoints: self.endpoints,
             incremental: self.incremental,
             tracking,
+            last_accepted: keeps_model.then(|| Mutex::new(LastAccepted::new())),
             pool: Arc::default(),
             threads: Threads::new(self.config.concurrency, self.config.enter_scope),
             writer: self.writer,

@@ -23,12 +23,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let without_verdict = |outcome| (PublishReport::new(job.revision, outcome), None);
         let mut assembly = None;
         let mut lacks_verdict = false;
+        let mut started_from = None;
         let (mut report, publication) = match ended.end {
             End::StagesResult(mut verdict) => {
                 assembly = verdict.assembly.take();
                 if let Judgement::Denied(denied) = &verdict.judgement {
                     lacks_verdict = denied.lacks_verdict;
-                    if denied.mixed.is_some() {
+                    started_from = denied.started_from;
+                    if denied.mixed.is_some() && started_from.is_none() {
                         // The next snapshot can have a stored configuration, which the cache must not take for that of the model.
                         self.call_cache(|cache| cache.publication_denied(&job.group));
                     }
@@ -49,7 +51,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             gates: ended.took - translate,
             publish: self.now().saturating_sub(ended.started + ended.took),
         };
-        let ending = ending_of(&report, is_partial);
+        self.note_verdict(&job, &report, started_from);
+        let ending = self.expiring_if_rebuildable(&job.group, ending_of(&report, is_partial));
         self.notify_cache(&job.group, &report.outcome);
         self.report(&job.group, &Arc::new(report));
         if lacks_verdict {
@@ -65,6 +68,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
 
     /// A cache with a store decides by these calls whether it serves a snapshot from before the restart.
     fn notify_cache(&mut self, group: &G, outcome: &Outcome) {
+        if outcome.generation().is_some() || matches!(outcome, Outcome::Denied(_)) {
+            self.failing_registered.remove(group);
+        }
         match outcome {
             Outcome::Published { .. } | Outcome::Unchanged { .. } => {
                 self.call_cache(|cache| cache.publication_accepted(group));
@@ -74,7 +80,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 self.call_cache(|cache| cache.group_ended(group));
             }
             Outcome::TranslateFailed(error) if !error.is::<Withheld>() => {
-                self.call_cache(|cache| cache.translation_failed(group));
+                self.translator_failed(group);
             }
             _ => self.call_cache(|cache| cache.publication_denied(group)),
         }
@@ -158,7 +164,8 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         let writer = &self.parts.stages.writer;
         let name =
             || catch_panic(|| writer.group_name(group)).unwrap_or_else(|_| group_name(group));
-        self.log.report(now, report, name);
+        let has_snapshot = || catch_panic(|| writer.get(group).is_some()) == Ok(true);
+        self.log.report(now, report, name, has_snapshot);
         let consistency = &self.parts.stages.consistency;
         consistency.log_advisories(group, report, now, name);
         #[cfg(feature = "metrics")]
@@ -178,6 +185,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         self.parts.board.forget(group);
         self.parts.stages.consistency.forget(group);
         self.untracked.remove(group);
+        self.forget_verdict(group);
         if let Some(tracking) = &self.parts.stages.tracking {
             tracking.groups.forget(group);
         }

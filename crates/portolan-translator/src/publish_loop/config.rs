@@ -15,6 +15,7 @@ pub(crate) struct Config {
     pub(crate) mass_deletion_guard: Option<MassDeletionGuard>,
     pub(crate) checks_bodies: bool,
     pub(crate) passes_users_gates: bool,
+    pub(crate) source_keeps_last_good: bool,
     pub(crate) max_details: usize,
     pub(crate) reported_names: usize,
 }
@@ -37,6 +38,7 @@ impl Default for Config {
             mass_deletion_guard: Some(MassDeletionGuard::default()),
             checks_bodies: true,
             passes_users_gates: false,
+            source_keeps_last_good: false,
             max_details: 1000,
             reported_names: 16,
         }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use portolan_core::GroupKey;
 
 use super::config::Config;
+use crate::Revision;
 use crate::schedule::{Assignment, Job, Schedule};
 use crate::stages::{StagesResult, TranslationProgress};
 
@@ -121,6 +122,16 @@ impl<M, G: GroupKey, D> Jobs<M, G, D> {
     /// Whether no job is queued, running or waiting for the loop. Overdue jobs do not count.
     pub(super) fn is_idle(&self) -> bool {
         self.schedule.is_idle() && self.running.is_empty() && self.ended.is_empty()
+    }
+
+    /// The revisions of the jobs that have begun, and whose results the loop has not taken.
+    pub(super) fn revisions(&self) -> Vec<Revision> {
+        let with_worker = self.running.iter().chain(&self.overdue);
+        let ended = self.ended.iter().map(|ended| ended.job.revision);
+        with_worker
+            .map(|running| running.job.revision)
+            .chain(ended)
+            .collect()
     }
 
     /// The groups of the jobs that have begun, and whose results the loop has not taken.
@@ -310,8 +321,8 @@ fn remove<G>(jobs: &mut Vec<Running<G>>, id: JobId) -> Option<Running<G>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Change;
     use crate::publisher::pending_changes::PendingChanges;
-    use crate::{Change, Revision};
 
     const NOW: Duration = Duration::ZERO;
 

@@ -24,6 +24,7 @@ impl ReportLog {
         now: Duration,
         report: &PublishReport,
         name: impl Fn() -> String,
+        has_snapshot: impl Fn() -> bool,
     ) {
         let revision = report.revision.get();
         let outcome = &report.outcome;
@@ -82,22 +83,36 @@ impl ReportLog {
                 );
             }
             Outcome::NoSuchGroup => self.ended(now, revision, group),
-            failed => {
-                let error = LogLimit::cut(failed);
-                if let Some(suppressed) = self.failed.next_line_for(&error, now) {
-                    tracing::warn!(
-                        group = group(),
-                        error,
-                        hint = hint_for(failed),
-                        revision,
-                        ?extent,
-                        times = text_of(times),
-                        suppressed,
-                        "not published, the group keeps its last known good snapshot"
-                    );
-                }
-            }
+            _ => self.not_published(now, report, group, has_snapshot),
         }
+    }
+
+    fn not_published(
+        &mut self,
+        now: Duration,
+        report: &PublishReport,
+        group: impl Fn() -> String,
+        has_snapshot: impl Fn() -> bool,
+    ) {
+        let error = LogLimit::cut(&report.outcome);
+        let Some(suppressed) = self.failed.next_line_for(&error, now) else {
+            return;
+        };
+        let text = if has_snapshot() {
+            "not published, the group keeps its last known good snapshot"
+        } else {
+            "not published, and the group has no snapshot to serve"
+        };
+        tracing::warn!(
+            group = group(),
+            error,
+            hint = hint_for(&report.outcome),
+            revision = report.revision.get(),
+            extent = ?report.extent,
+            times = text_of(report.times),
+            suppressed,
+            "{text}"
+        );
     }
 
     fn ended(&mut self, now: Duration, revision: u64, group: impl Fn() -> String) {

@@ -16,9 +16,11 @@ mod builder;
 mod conclude;
 pub(crate) mod config;
 mod jobs;
+mod kept_model;
 mod log;
 mod parts;
 pub(crate) mod reader_of_references;
+mod stored_groups;
 mod workers;
 
 use std::collections::BTreeSet;
@@ -134,6 +136,8 @@ struct Running<M, G: GroupKey, D> {
     /// The groups that each model affects even with a tracked translator, because their last job did not record their reads, or a
     /// gate denied its result.
     untracked: BTreeSet<G>,
+    /// The registered groups whose translator has returned an error, and no snapshot since.
+    failing_registered: BTreeSet<G>,
     lent_guard: Option<Arc<dyn SharedGuard<G>>>,
     /// The groups whose snapshot the cache has denied with `lent_guard`, and those of them that are not queued again yet.
     denied_groups: mpsc::UnboundedReceiver<G>,
@@ -168,6 +172,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             flushes_seen: 0,
             tracked: Revision::NONE,
             untracked: BTreeSet::new(),
+            failing_registered: BTreeSet::new(),
             lent_guard,
             denied_groups,
             to_repeat: Vec::new(),
@@ -200,6 +205,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 self.take_flushes(flushes);
                 self.release();
             }
+            self.update_kept_model();
             self.start_jobs();
             self.settle_flushes();
             self.flush_for_watches();
@@ -323,6 +329,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     fn take_groups(&mut self) {
         let now = self.now();
         for change in self.parts.groups.take_changes() {
+            self.suspend_if_released(change.group());
             let mut jobs = self.jobs();
             let forgotten = match change {
                 GroupChange::Added(group, peer) => {

@@ -13,6 +13,8 @@ pub(crate) struct Assignment<D> {
     /// The loop's last publication. Incremental changes are applied only to this snapshot.
     pub(crate) publication: Option<Publication>,
     pub(crate) deletion_guard: DeletionGuard,
+    /// The newest change that allowed a mass deletion.
+    pub(crate) deletion_allowed_at: Revision,
     /// Whether a change since the last publication is urgent.
     pub(crate) is_urgent: bool,
 }
@@ -66,6 +68,8 @@ pub(crate) enum Ending {
     Failed,
     /// Like `Failed`, but only until the linger time has passed, because the group's own function failed.
     FunctionFailed,
+    /// Like `Failed`, but only until the linger time has passed, because the group can start from the last accepted model again.
+    Rebuildable,
     /// The model has no such group, and its snapshot is deleted.
     NoSuchGroup,
     /// There was no thread for the job.

@@ -113,6 +113,7 @@ impl<D> Group<D> {
             work: self.work(revisions),
             publication: self.publication,
             is_urgent: self.current < revisions.urgent,
+            deletion_allowed_at: revisions.mass_deletion,
             deletion_guard: match revisions.confirmed {
                 _ if self.current < revisions.mass_deletion => DeletionGuard::Off,
                 // A confirmation expires with the first job after it, whatever the result is.
@@ -159,7 +160,7 @@ impl<D> Group<D> {
                 self.publication = publication;
                 self.failed = false;
             }
-            Ending::Failed | Ending::FunctionFailed => {
+            Ending::Failed | Ending::FunctionFailed | Ending::Rebuildable => {
                 self.failed = true;
                 self.publication = publication.or(self.publication);
             }
@@ -184,7 +185,10 @@ impl<D> Group<D> {
     /// Whether the group can be forgotten: it is not running, and it does not keep a last known good snapshot that
     /// could not be built again.
     pub(super) fn is_free(&self) -> bool {
-        let may_end = matches!(self.ending, Some(Ending::Current | Ending::FunctionFailed));
+        let may_end = matches!(
+            self.ending,
+            Some(Ending::Current | Ending::FunctionFailed | Ending::Rebuildable)
+        );
         let keeps_last_good = self.has_published() && !may_end;
         !keeps_last_good && !matches!(self.state, State::Running(_))
     }

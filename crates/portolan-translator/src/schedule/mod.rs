@@ -163,6 +163,13 @@ impl<G: GroupKey, D> Schedule<G, D> {
         }
     }
 
+    /// Records that the first snapshot of a group comes from an older model than its job had.
+    pub(crate) fn start_from(&mut self, name: &G, revision: Revision) {
+        if let Some(group) = self.groups.get_mut(name) {
+            group.current = revision;
+        }
+    }
+
     /// Removes a group after the linger time; at once if it had no job before, or does not exist.
     #[must_use]
     pub(crate) fn remove_group(&mut self, name: &G, now: Duration) -> Option<Forgotten<G>> {

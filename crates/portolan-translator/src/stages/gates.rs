@@ -7,7 +7,7 @@ use super::{Stages, malformed};
 use crate::consistency::{self, Consistency, Findings};
 use crate::past_denial::{Selection, Shrinking};
 use crate::schedule::DeletionGuard;
-use crate::{DeletionId, GateError, PastDenial, Proposal};
+use crate::{DeletionId, GateError, PastDenial, Proposal, Revision};
 
 /// How often the checks may reject single resources of a selection. A report lists only its first findings.
 const MAX_ROUNDS: usize = 4;
@@ -20,6 +20,8 @@ pub(crate) struct Denied {
     pub(crate) past: Option<PastDenial>,
     /// The published snapshot with the endpoints and secrets that pass, if there are any.
     pub(crate) mixed: Option<Snapshot>,
+    /// Set if the group has no published snapshot, and `mixed` comes from the last accepted model, which has this revision.
+    pub(crate) started_from: Option<Revision>,
     /// Whether a gate had no verdict, on the snapshot or on its endpoints. Another attempt may then publish more.
     pub(crate) lacks_verdict: bool,
 }
@@ -41,6 +43,7 @@ impl Denied {
                 by,
                 past: None,
                 mixed: None,
+                started_from: None,
             })
         }
     }

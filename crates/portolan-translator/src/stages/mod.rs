@@ -2,6 +2,7 @@
 
 mod gates;
 pub(crate) mod malformed;
+mod new_group;
 mod parts;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 pub(crate) use self::gates::Denied;
 use crate::consistency::{Consistency, Findings};
 use crate::gate::run_repairs;
+use crate::last_accepted::LastAccepted;
 use crate::publish_loop::reader_of_references::ReaderOfReferences;
 use crate::schedule::{Assignment, DeletionGuard, Publication, Work};
 use crate::threads::Threads;
@@ -31,6 +33,8 @@ pub(crate) struct Stages<M, G: GroupKey, D> {
     pub(crate) endpoints: Option<Box<dyn BoxedTranslator<M, G>>>,
     pub(crate) incremental: Option<Box<dyn BoxedIncremental<M, G, D>>>,
     pub(crate) tracking: Option<Tracking<M, G>>,
+    /// `None` if new groups always start from the newest model. Only the task of the loop changes the state.
+    pub(crate) last_accepted: Option<Mutex<LastAccepted<M, G>>>,
     /// Lets the groups share equal resources and sets.
     pub(crate) pool: Arc<Pool>,
     pub(crate) threads: Arc<Threads>,
@@ -164,6 +168,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             work: Work::Everything,
             publication: None,
             deletion_guard: DeletionGuard::On,
+            deletion_allowed_at: Revision::NONE,
             is_urgent: false,
         };
         self.judge(model, group, &assignment, progress, Purpose::Validate)
@@ -182,6 +187,14 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         let base = Base::new(previous.as_ref(), assignment.publication);
         let translated = self.translate(model, group, &assignment.work, base, progress);
         progress.translated(began.elapsed());
+        // After a translator error the workload may have been deleted, so the group must not start from an older model.
+        if purpose == Purpose::Publish
+            && previous.is_none()
+            && let Ok(next) = &translated
+            && let Some(result) = self.start_from_kept(group, assignment, next)
+        {
+            return result;
+        }
         let guard = assignment.deletion_guard;
         match translated {
             Ok(next) => self.assess(group, assignment, guard, base, next, purpose),
@@ -378,6 +391,7 @@ mod tests {
             endpoints: None,
             incremental: None,
             tracking: None,
+            last_accepted: None,
             pool: Arc::default(),
             threads: Threads::new(0, None),
             writer: slot,
@@ -406,6 +420,7 @@ mod tests {
                 work,
                 publication,
                 deletion_guard,
+                deletion_allowed_at: Revision::NONE,
                 is_urgent: false,
             };
             let verdict = stages.run(&resources, &0, &assignment, &TranslationProgress::default());
@@ -475,6 +490,7 @@ mod tests {
                 work: Work::Everything,
                 publication,
                 deletion_guard: DeletionGuard::On,
+                deletion_allowed_at: Revision::NONE,
                 is_urgent: false,
             };
             stages.run(&model, &0, &assignment, &TranslationProgress::default())

@@ -13,6 +13,7 @@ mod groups;
 mod hanging;
 mod incremental;
 mod memory_cache;
+mod new_groups;
 mod notices;
 mod publishing;
 mod reports;

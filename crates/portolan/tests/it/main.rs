@@ -9,6 +9,8 @@ mod error_rates;
 #[cfg(feature = "steering")]
 mod failing_store;
 mod handles;
+#[cfg(feature = "store")]
+mod last_good;
 mod lifetime;
 mod released;
 #[cfg(feature = "steering")]

@@ -197,3 +197,26 @@ async fn a_setting_without_effect_is_logged_once_until_it_is_repaired() -> Resul
     assert_eq!(count("further settings do not work")?, 1);
     Ok(())
 }
+
+#[tokio::test]
+async fn the_log_promises_a_last_known_good_snapshot_only_if_there_is_one() -> Result<(), TestError>
+{
+    if crate::own_process::has_run(
+        "logs::the_log_promises_a_last_known_good_snapshot_only_if_there_is_one",
+    ) {
+        return Ok(());
+    }
+    let log = tempfile::NamedTempFile::new()?;
+    tracing_subscriber::fmt().with_writer(log.reopen()?).init();
+    let translate = |model: &Result<(), String>, _: &String, _: &mut SnapshotBuilder| model.clone();
+    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    plane.publisher().serve_group(&"edge".to_owned());
+    for (error, has_snapshot) in [("first", false), ("second", true)] {
+        assert!(plane.publish(Err(error.to_owned())).await.is_err());
+        let text = std::fs::read_to_string(log.path())?;
+        assert!(text.contains("not published"), "{text}");
+        assert_eq!(text.contains("last known good"), has_snapshot, "{text}");
+        plane.publish(Ok(())).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,210 @@
+//! Keeps the last accepted model, so that a new group can start from it while the gates deny the newest one.
+//!
+//! The gates compare with a group's previous snapshot, and a new group has none. With a group per node:
+//!
+//! | event | `pod-1` | `pod-2` | kept model |
+//! |---|---|---|---|
+//! | model 1 | accepts it | | 1 |
+//! | model 2 is empty | denied, keeps 1 | | 1 |
+//! | `pod-2` connects | | starts from 1, and is denied too | 1 |
+//! | `pod-1` confirms the deletion | accepts 2 | still denied | 2 |
+//!
+//! This file decides which model is kept, and when it may be used. `publish_loop/kept_model.rs` feeds it with the results of jobs,
+//! and `stages/new_group.rs` builds the snapshot.
+
+use std::collections::{HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use portolan_core::GroupKey;
+use portolan_core::internal::catch_panic;
+
+use crate::{DeletionId, GateError, Revision};
+
+/// The last accepted model, and the last result of each group for which the loop has published a snapshot.
+///
+/// Such a group is in exactly one of `accepting`, `denied`, `failing` and `newcomers`.
+#[derive(Debug)]
+pub(crate) struct LastAccepted<M, G> {
+    /// The models that are in use: the kept one, the newest one, and those that an unfinished job may still accept.
+    models: Vec<(Revision, Arc<M>)>,
+    /// `NONE` if no model is kept.
+    kept: Revision,
+    accepting: HashSet<G>,
+    denied: HashMap<G, Denial>,
+    /// The groups whose last job ended without a verdict of the gates. The error of one deleted workload must not affect the others.
+    failing: HashSet<G>,
+    /// The groups whose only snapshot is newer than the kept model. The gates had nothing to compare it with, so it proves nothing.
+    newcomers: HashSet<G>,
+    /// The groups that accepted their first snapshot during the present denial. The kept model may be far older than theirs.
+    unaffected: HashSet<G>,
+    /// The groups that started from the kept model.
+    started_from_kept: HashSet<G>,
+    /// The groups without a snapshot that were denied before all other groups had a result.
+    early: HashMap<G, Denial>,
+    /// The newest revision for which all groups have had a result.
+    settled: Revision,
+}
+
+/// The reason for a denial, in a form that can be compared between groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Denial {
+    Deletion(DeletionId),
+    /// The hash of the error message.
+    Error(u64),
+}
+
+impl<M, G: GroupKey> LastAccepted<M, G> {
+    pub(crate) fn new() -> Self {
+        Self {
+            models: Vec::new(),
+            kept: Revision::NONE,
+            accepting: HashSet::new(),
+            denied: HashMap::new(),
+            failing: HashSet::new(),
+            newcomers: HashSet::new(),
+            unaffected: HashSet::new(),
+            started_from_kept: HashSet::new(),
+            early: HashMap::new(),
+            settled: Revision::NONE,
+        }
+    }
+
+    /// The model from which a new group may start, if its job has the model `newest`.
+    pub(crate) fn base_for(&self, newest: Revision) -> Option<(Revision, Arc<M>)> {
+        if !self.are_all_denied() || self.kept >= newest {
+            return None;
+        }
+        let mut models = self.models.iter();
+        models.find(|(revision, _)| *revision == self.kept).cloned()
+    }
+
+    /// Whether a group with a snapshot has this denial.
+    pub(crate) fn has_denial(&self, denial: Denial) -> bool {
+        self.denied.values().any(|other| *other == denial)
+    }
+
+    /// Whether the group would start from the same model again if the loop forgot it.
+    pub(crate) fn can_rebuild(&self, group: &G) -> bool {
+        self.started_from_kept.contains(group)
+    }
+
+    pub(crate) fn note_accepted(&mut self, group: &G, revision: Revision) {
+        let had_snapshot = self.remove_result(group);
+        let has_peers = !self.accepting.is_empty() || !self.denied.is_empty();
+        if !had_snapshot && has_peers && revision > self.kept {
+            if self.are_all_denied() {
+                self.unaffected.insert(group.clone());
+            }
+            self.newcomers.insert(group.clone());
+            return;
+        }
+        self.accepting.insert(group.clone());
+        if revision > self.kept {
+            self.keep(revision);
+        }
+    }
+
+    pub(crate) fn note_denied(&mut self, group: &G, revision: Revision, denial: Denial) {
+        if self.unaffected.contains(group) {
+            // A new pod of this tenant could now match a denial, and would get an older configuration than the running pod has.
+            self.keep(Revision::NONE);
+        }
+        if self.remove_result(group) {
+            self.denied.insert(group.clone(), denial);
+        } else if revision > self.settled {
+            self.early.insert(group.clone(), denial);
+        }
+    }
+
+    pub(crate) fn note_started_from_kept(&mut self, group: &G, denial: Denial) {
+        self.remove_result(group);
+        self.denied.insert(group.clone(), denial);
+        self.started_from_kept.insert(group.clone());
+    }
+
+    pub(crate) fn note_failed(&mut self, group: &G) {
+        if self.remove_result(group) {
+            self.failing.insert(group.clone());
+        }
+    }
+
+    pub(crate) fn forget(&mut self, group: &G) {
+        self.remove_result(group);
+        self.unaffected.remove(group);
+        self.started_from_kept.remove(group);
+        if !self.has_current_group() && self.denied.is_empty() && self.failing.is_empty() {
+            self.keep(Revision::NONE);
+        }
+    }
+
+    /// Records that no group waits for the model `newest`. Returns the groups that came too early to start from the kept model.
+    pub(crate) fn settle(&mut self, newest: Revision) -> Vec<G> {
+        self.settled = newest;
+        // A change that only names absent groups has no job that could accept it.
+        if self.denied.is_empty() && self.has_current_group() && newest > self.kept {
+            self.keep(newest);
+        }
+        let mut early = std::mem::take(&mut self.early);
+        if self.base_for(newest).is_none() {
+            return Vec::new();
+        }
+        early.retain(|_, denial| self.has_denial(*denial));
+        early.into_keys().collect()
+    }
+
+    /// Stores the newest model. Returns the models that are no longer needed, so that the caller can drop them without the lock.
+    pub(crate) fn update_models(
+        &mut self,
+        newest: Revision,
+        model: &Arc<M>,
+        in_jobs: &[Revision],
+    ) -> Vec<(Revision, Arc<M>)> {
+        if self.models.last().is_none_or(|(last, _)| *last < newest) {
+            self.models.push((newest, Arc::clone(model)));
+        }
+        let kept = self.kept;
+        let is_needed =
+            |revision| revision == newest || revision == kept || in_jobs.contains(&revision);
+        let unneeded = self
+            .models
+            .extract_if(.., |(revision, _)| !is_needed(*revision));
+        unneeded.collect()
+    }
+
+    fn are_all_denied(&self) -> bool {
+        self.accepting.is_empty() && !self.denied.is_empty()
+    }
+
+    fn has_current_group(&self) -> bool {
+        !self.accepting.is_empty() || !self.newcomers.is_empty()
+    }
+
+    fn keep(&mut self, revision: Revision) {
+        self.kept = revision;
+        self.accepting.extend(self.newcomers.drain());
+        self.unaffected.clear();
+        self.started_from_kept.clear();
+    }
+
+    /// Returns whether the group has a snapshot.
+    fn remove_result(&mut self, group: &G) -> bool {
+        self.early.remove(group);
+        self.accepting.remove(group)
+            || self.denied.remove(group).is_some()
+            || self.failing.remove(group)
+            || self.newcomers.remove(group)
+    }
+}
+
+impl Denial {
+    pub(crate) fn new(deletion: Option<DeletionId>, error: &GateError) -> Self {
+        if let Some(id) = deletion {
+            return Self::Deletion(id);
+        }
+        let mut hasher = DefaultHasher::new();
+        // The message comes from user code.
+        catch_panic(|| error.to_string()).hash(&mut hasher);
+        Self::Error(hasher.finish())
+    }
+}

@@ -1,0 +1,81 @@
+//! Starts a group without a snapshot from the [last accepted model](crate::last_accepted).
+
+use portolan_core::internal::{catch_panic, lock};
+use portolan_core::{GroupKey, Snapshot};
+
+use super::{Base, Judgement, Purpose, Stages, StagesResult};
+use crate::last_accepted::Denial;
+use crate::schedule::{Assignment, DeletionGuard};
+
+impl<M, G: GroupKey, D> Stages<M, G, D> {
+    /// Judges `newest` as if the group had already published the kept model. Returns `None` unless the group then gets the same denial
+    /// as an existing group.
+    pub(super) fn start_from_kept(
+        &self,
+        group: &G,
+        assignment: &Assignment<D>,
+        newest: &Snapshot,
+    ) -> Option<StagesResult> {
+        let last_accepted = self.last_accepted.as_ref()?;
+        let (kept, model) = lock(last_accepted).base_for(assignment.revision)?;
+        // A translator may panic for a workload that only the newest model has. That must not cost the group its snapshot.
+        let first = catch_panic(move || self.first_snapshot(&model, group, assignment, newest));
+        let first = first.ok().flatten()?;
+
+        // The assignment turns the guard off for any earlier permission, because the group has published nothing since.
+        let guard = if assignment.deletion_allowed_at > kept {
+            DeletionGuard::Off
+        } else {
+            DeletionGuard::On
+        };
+        let base = Base::new(Some(&first), None);
+        let mut result = self.assess(
+            group,
+            assignment,
+            guard,
+            base,
+            newest.clone(),
+            Purpose::Publish,
+        );
+        let Judgement::Denied(denied) = &mut result.judgement else {
+            return None;
+        };
+        let denial = Denial::new(denied.deletion(), &denied.error);
+        if !lock(last_accepted).has_denial(denial) {
+            return None;
+        }
+        // One publication has both the configuration and the endpoints that pass, so the node never sees the replaced endpoints.
+        denied.mixed.get_or_insert(first);
+        denied.started_from = Some(kept);
+        Some(result)
+    }
+
+    /// The snapshot of the kept model, if the translator and all gates accept it.
+    fn first_snapshot(
+        &self,
+        model: &M,
+        group: &G,
+        assignment: &Assignment<D>,
+        newest: &Snapshot,
+    ) -> Option<Snapshot> {
+        // Equal messages can have different encodings. Reusing those of `newest` keeps them from counting as changed.
+        let mut out = Snapshot::builder_from(newest).with_pool(&self.pool);
+        self.translator
+            .translate_boxed(model, group, &mut out)
+            .ok()?;
+        let base = Base::new(None, None);
+        let guard = DeletionGuard::On;
+        let result = self.assess(
+            group,
+            assignment,
+            guard,
+            base,
+            out.build(),
+            Purpose::Publish,
+        );
+        match result.judgement {
+            Judgement::Publish(first) => Some(first),
+            _ => None,
+        }
+    }
+}
