@@ -8,7 +8,6 @@ use portolan::prelude::*;
 use portolan::tonic::transport::Server;
 
 /// Your data: the addresses of one service.
-#[derive(Clone)]
 struct Web(Vec<SocketAddr>);
 
 struct Gateway(SocketAddr);
@@ -33,11 +32,10 @@ async fn main() -> Result<(), BoxError> {
     let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
         .with_all_checks(RegexLimit::ENVOY_DEFAULT)
         .start();
-    let web = Web(vec!["127.0.0.1:9001".parse()?]);
-    // Finds mistakes now, before a proxy of the group `edge` connects.
-    plane.validate(web.clone(), ["edge".to_owned()]).await?;
+    // With a registered group, `publish` checks the model even before a proxy connects.
+    plane.publisher().serve_group(&"edge".to_owned());
     // Publish again whenever your data changes.
-    plane.publish(web).await?;
+    plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
 
     let xds = plane.xds();
     let shutdown = xds.drain_after(shutdown_signal());
