@@ -20,6 +20,15 @@ pub struct Delivery<'a> {
     pub generation: Generation,
     /// The new state of the response.
     pub outcome: DeliveryOutcome<'a>,
+    /// The nonce of the response, if the driver reports it.
+    #[doc(hidden)]
+    pub nonce: Option<u64>,
+    /// The content of a sent response. `None` if it changes no resource of the client, like a heartbeat.
+    #[doc(hidden)]
+    pub kind: Option<ResponseKind>,
+    /// Whether this ACK or NACK also answers the older responses of its type, as in SotW.
+    #[doc(hidden)]
+    pub answers_older: bool,
 }
 
 impl<'a> Delivery<'a> {
@@ -40,8 +49,22 @@ impl<'a> Delivery<'a> {
             version,
             generation,
             outcome,
+            nonce: None,
+            kind: None,
+            answers_older: false,
         }
     }
+}
+
+/// How much of its publication a response carries.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_enums, reason = "only our crates use it")]
+pub enum ResponseKind {
+    /// All permitted changes of its type, together with the other responses of its turn.
+    Changes,
+    /// The resources that the client waits for. Other changes may still be paced.
+    Reply,
 }
 
 /// *For implementers:* The state of a response.
@@ -146,7 +169,8 @@ pub trait DeliverySink<K: GroupKey>: Debug + Send + Sync {
     #[doc(hidden)]
     fn woken_selectively(&self, _group: &K, _view: ViewId, _standing: &Arc<dyn Standing>) {}
 
-    /// The stream has answered a part of publication `generation`, and has not settled on it or rejects a resource.
+    /// The stream has answered a part of publication `generation`, and has not settled on it or rejects a resource. A turn
+    /// without a record is reported only if the stream may not send the whole publication.
     #[doc(hidden)]
     fn answered(&self, _group: &K, _view: ViewId, _generation: Generation, _turn: &TurnEnd<'_>) {}
 

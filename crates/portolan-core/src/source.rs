@@ -161,6 +161,18 @@ pub struct TurnEnd<'a> {
     /// Whether steering has given the stream another snapshot than that of the newest model.
     #[doc(hidden)]
     pub lacks_model: bool,
+    /// The snapshot from which `permitted` was planned. It differs from `loaded` for a part of a `MuxCache`.
+    #[doc(hidden)]
+    pub combined: &'a Snapshot,
+    /// The types that only other parts of a `MuxCache` serve.
+    #[doc(hidden)]
+    pub foreign_types: &'a [TypeUrl],
+    /// The types in which the client has subscribed to further resources since the previous turn loaded.
+    #[doc(hidden)]
+    pub requested_types: &'a [TypeUrl],
+    /// Whether this is a new ADS stream whose request for clusters may still follow.
+    #[doc(hidden)]
+    pub may_request_clusters: bool,
 }
 
 impl<'a> TurnEnd<'a> {
@@ -179,6 +191,10 @@ impl<'a> TurnEnd<'a> {
             is_steady: false,
             record: None,
             lacks_model: false,
+            combined: loaded,
+            foreign_types: &[],
+            requested_types: &[],
+            may_request_clusters: false,
         }
     }
 

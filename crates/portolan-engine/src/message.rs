@@ -162,6 +162,13 @@ impl Nonce {
         Self(number)
     }
 
+    /// The number.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+
     /// Reads the nonce of a request. Returns `None` for a text that no server of ours sends.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let canonical = text.bytes().all(|b| b.is_ascii_digit()) && !text.starts_with('0');

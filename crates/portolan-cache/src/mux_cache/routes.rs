@@ -12,6 +12,8 @@ pub(super) struct Routes {
     table: Table,
     /// All parts in use, sorted.
     used: Box<[usize]>,
+    /// By index of the part.
+    foreign_types: Vec<Vec<TypeUrl>>,
     composites: Memo<Box<[Option<ValueId>]>, Composite>,
 }
 
@@ -21,9 +23,18 @@ impl Routes {
         let mut used: Vec<_> = parts.flatten().copied().collect();
         used.sort_unstable();
         used.dedup();
+        let mut foreign_types = Vec::new();
+        for part in 0..=used.last().copied().unwrap_or_default() {
+            let foreign = table
+                .types
+                .iter()
+                .filter(|(_, parts)| !parts.contains(&part));
+            foreign_types.push(foreign.map(|(url, _)| url.clone()).collect());
+        }
         Self {
             table,
             used: used.into(),
+            foreign_types,
             composites: Memo::keeping(1),
         }
     }
@@ -39,6 +50,11 @@ impl Routes {
     /// The parts that serve a type.
     pub(super) fn parts(&self, type_url: &TypeUrl) -> &[usize] {
         self.table.types.get(type_url).unwrap_or(&self.table.others)
+    }
+
+    /// The types whose explicit route excludes this part.
+    pub(super) fn foreign_types(&self, part: usize) -> &[TypeUrl] {
+        self.foreign_types.get(part).map_or(&[], Vec::as_slice)
     }
 
     /// The combined snapshot for these values of the parts. If no stream uses it yet, `make` creates it from the last

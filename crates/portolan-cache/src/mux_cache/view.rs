@@ -229,6 +229,10 @@ impl View for MuxView {
             own.is_poll = turn.is_poll;
             own.is_steady = turn.is_steady;
             own.record = turn.record;
+            own.combined = turn.combined;
+            own.foreign_types = self.routes.foreign_types(at);
+            own.requested_types = turn.requested_types;
+            own.may_request_clusters = turn.may_request_clusters;
             part.view.turn_ended(&own);
         }
     }
@@ -279,14 +283,9 @@ impl View for MuxView {
         };
         for part in self.routes.parts(delivery.type_url) {
             if let (Some(part), Some(generation)) = (&mut self.parts[*part], generations[*part]) {
-                part.view.delivered(&Delivery::new(
-                    delivery.stream,
-                    delivery.node,
-                    delivery.type_url,
-                    delivery.version,
-                    generation,
-                    delivery.outcome,
-                ));
+                let mut own = *delivery;
+                own.generation = generation;
+                part.view.delivered(&own);
             }
         }
     }

@@ -110,10 +110,10 @@ impl<K: GroupKey> View for GroupView<K> {
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
         // The settlement that follows the usual turn contains everything.
-        let is_usual =
-            turn.is_steady && !turn.lacks_model && turn.nacked.is_some_and(<[_]>::is_empty);
+        let has_open_record = turn.record.is_some() && !matches!(turn.nacked, Some([]));
+        let is_usual = turn.is_steady && !turn.lacks_model && !has_open_record;
         if let Some((generation, _)) = self.loaded.get()
-            && turn.record.is_some()
+            && !turn.is_poll
             && !is_usual
         {
             self.notify(|sink, key, view| sink.answered(key, view, generation, turn));

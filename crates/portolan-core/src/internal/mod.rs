@@ -18,6 +18,7 @@ pub use panics::{catch_panic, panic_message};
 pub use pkcs12::has_pkcs12;
 pub use reported_versions::ReportedVersions;
 
+pub use crate::delivery::ResponseKind;
 pub use crate::references::{FoundReference, ReferenceCollector, WrittenPath};
 pub use crate::resource::{BodyCheck, Segment};
 

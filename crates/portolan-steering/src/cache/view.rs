@@ -132,7 +132,7 @@ impl View for SteeredView {
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
         self.driver.turn_ended(self.id, turn);
         let mut own = *turn;
-        own.lacks_model = turn.record.is_some() && !self.driver.group().has_model(self.id);
+        own.lacks_model = !turn.is_poll && !self.driver.group().has_model(self.id);
         self.inner.borrow().turn_ended(&own);
         let is_rejecting = turn.nacked.map(|nacked| !nacked.is_empty());
         if self.settlement.get().map(Settlement::is_rejecting) == is_rejecting {

@@ -5,15 +5,14 @@ use std::sync::Arc;
 
 use dashmap::DashMap;
 use dashmap::mapref::one::{Ref, RefMut};
-use portolan_core::{
-    DeliveryRecord, Generation, GroupKey, Settlement, Standing, TurnEnd, TypeUrl, ViewId,
-};
+use portolan_core::{Delivery, Generation, GroupKey, Settlement, Standing, TurnEnd, ViewId};
 
 use super::reply::subject::{Evidence, Subject};
 use super::reply::{Reply, StreamState};
 use super::streams::Streams;
 use super::wait::group_waits::{GroupWaits, PendingGroups};
 use super::wait::outcome::{NodeOutcome, Rejection};
+use super::wait::target::Target;
 use crate::tracked::PartStatus;
 
 #[derive(Debug, Default)]
@@ -42,15 +41,21 @@ impl Group {
         }
     }
 
-    pub(crate) fn acked(&mut self, id: ViewId, type_url: &TypeUrl) {
+    pub(crate) fn sent(&mut self, id: ViewId, delivery: &Delivery<'_>) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.acked(type_url);
+            stream.backlog.sent(delivery);
         }
     }
 
-    pub(crate) fn nacked(&mut self, id: ViewId, rejection: Rejection, generation: Generation) {
+    pub(crate) fn acked(&mut self, id: ViewId, delivery: &Delivery<'_>) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.nacked(rejection, generation);
+            stream.acked(delivery);
+        }
+    }
+
+    pub(crate) fn nacked(&mut self, id: ViewId, delivery: &Delivery<'_>, rejection: Rejection) {
+        if let Some(stream) = self.streams.get_mut(id) {
+            stream.nacked(delivery, rejection);
         }
     }
 
@@ -59,12 +64,16 @@ impl Group {
         id: ViewId,
         generation: Generation,
         turn: &TurnEnd<'_>,
-        record: &DeliveryRecord,
     ) -> Recheck {
         let Some(stream) = self.streams.get_mut(id) else {
             return Recheck::UnackedParts;
         };
+        stream.backlog.turn_ended(generation, turn);
+        let Some(record) = turn.record else {
+            return Recheck::UnackedParts;
+        };
         let may_have_lost_result = stream.state.answered(generation, turn, record);
+        self.waits.stream_advanced(id, &self.streams);
         if may_have_lost_result {
             Recheck::AllParts
         } else {
@@ -78,7 +87,7 @@ impl Group {
         };
         let was_rejecting = stream.state.progress().is_rejecting();
         stream.settled(settlement);
-        self.waits.stream_settled(id, &self.streams);
+        self.waits.stream_advanced(id, &self.streams);
         if was_rejecting == settlement.is_rejecting() {
             Recheck::UnackedParts
         } else {
@@ -144,7 +153,7 @@ impl Group {
         self.waits.begin(number, node_ids, pending, &self.streams)
     }
 
-    pub(crate) fn set_target(&mut self, number: u64, target: Generation) {
+    pub(crate) fn set_target(&mut self, number: u64, target: Target) {
         self.waits.set_target(number, target, &self.streams);
     }
 
@@ -214,9 +223,12 @@ impl<G: GroupKey> GroupMap<G> {
         };
         let result = edit(&mut group);
         let complete = group.take_complete();
+        let is_empty = group.is_empty();
         // `remove_if` takes the same lock. A stream can open in between, so it must check the group again.
         drop(group);
-        drop(self.0.remove_if(name, |_, group| group.is_empty()));
+        if is_empty {
+            drop(self.0.remove_if(name, |_, group| group.is_empty()));
+        }
         for pending in complete {
             pending.complete_group();
         }

@@ -4,8 +4,8 @@
 //!
 //! | question | caller | needs |
 //! |---|---|---|
-//! | Has each node applied this publication? | [`Publisher::wait`](crate::Publisher::wait) | settlements |
-//! | How many nodes have ACKed the result of this part? | [`Publisher::part_status`](crate::Publisher::part_status) | also records |
+//! | Has each node applied this publication? | [`Publisher::wait`](crate::Publisher::wait) | settlements, or responses and records |
+//! | How many nodes have ACKed the result of this part? | [`Publisher::part_status`](crate::Publisher::part_status) | settlements and records |
 //!
 //! A *part* is one function of a tracked translator. Its *result* has the resources that it adds, and a *value* that other parts put
 //! into their resources. A *named piece* is a member that a part has named. A client *rejects* a
@@ -20,7 +20,7 @@
 //! 2. The client NACKs the clusters, with a message that names the one of `shop`. `delivered` stores the NACK.
 //! 3. `answered` passes a record in which the cluster of `shop` is invalid, and that of `blog` is applied.
 //! 4. `count` for `shop` finds its cluster among the rejected resources, so the node counts as NACKed. For `blog`, it counts as ACKed.
-//! 5. The wait is still pending if a transition delays the removal. When the stream settles on 5, the wait returns `Nacked` for `a`.
+//! 5. The same record ends the wait with `Nacked` for `a`. After an ACK, the wait would last until the client has ACKed the removal.
 //!
 //! # Files
 //!
@@ -28,7 +28,7 @@
 //! |---|---|
 //! | `group.rs`, `streams.rs` | lock a group, and pass each event to its stream and its waits |
 //! | `progress.rs` | the settlement of a stream, extended by the publications that do not affect it |
-//! | `wait/` | the first question: a wait across groups, its state in one group, its input and its result |
+//! | `wait/` | the first question: a wait across groups, its state in one group, the backlog of a stream, its input and its result |
 //! | `reply/` | the second question: the result of a part, the history of a stream's records, and the reply that follows from both |
 //! | `departures.rs` | the nodes that have disconnected lately |
 
@@ -69,7 +69,7 @@ use crate::tracked::PartStatus;
 /// [`Publisher::wait`](crate::Publisher::wait) can wait until nodes have ACKed a model. It is a
 /// [delivery sink](DeliverySink) of the cache.
 ///
-/// For each open stream the tracker keeps the node id, the last settled publication and the client's newest NACKs. A
+/// For each open stream the tracker keeps the node id, the last settled publication, the outstanding changes and the NACKs. A
 /// disconnected node counts for ten more minutes, and the tracker keeps at most 10,000 such nodes. A wait keeps the ids of
 /// its nodes. No lock is held across an `await`. The status of a part locks each group while it visits the group's streams.
 ///
@@ -113,7 +113,7 @@ impl<G: GroupKey> DeliveryTracker<G> {
         }
     }
 
-    /// Waits until the connected nodes of `group` have settled on its publication `generation`, at most for `deadline`.
+    /// Waits until the connected nodes of `group` have ACKed or NACKed its publication `generation`, at most for `deadline`.
     /// For groups of a publish loop use [`Publisher::wait`](crate::Publisher::wait), which determines the publication
     /// itself.
     pub async fn wait(
@@ -123,7 +123,7 @@ impl<G: GroupKey> DeliveryTracker<G> {
         deadline: Duration,
     ) -> BTreeMap<Arc<str>, NodeOutcome> {
         let wait = self.begin(&WaitScope::groups([group.clone()]));
-        wait.set_target(group, generation);
+        wait.set_target(group, generation, None);
         // After a timeout, `end` returns the outcome `Pending` for nodes that have not settled.
         let _elapsed = timeout(deadline, wait.settled()).await;
         wait.end().remove(group).unwrap_or_default()
@@ -191,15 +191,15 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
 
     fn delivered(&self, group: &G, view: ViewId, delivery: &Delivery<'_>) {
         match delivery.outcome {
+            DeliveryOutcome::Sent => self.groups.edit(group, |group| group.sent(view, delivery)),
             // The watches are notified by the record or the settlement that follows.
             DeliveryOutcome::Acked => {
-                self.groups
-                    .edit(group, |group| group.acked(view, delivery.type_url));
+                self.groups.edit(group, |group| group.acked(view, delivery));
             }
             DeliveryOutcome::Nacked(message) => {
                 let rejection = Rejection::new(delivery.type_url.clone(), message);
                 self.groups.edit(group, |group| {
-                    group.nacked(view, rejection, delivery.generation);
+                    group.nacked(view, delivery, rejection);
                 });
                 self.notify_watches(Recheck::AllParts);
             }
@@ -215,12 +215,9 @@ impl<G: GroupKey> DeliverySink<G> for DeliveryTracker<G> {
     }
 
     fn answered(&self, group: &G, view: ViewId, generation: Generation, turn: &TurnEnd<'_>) {
-        let Some(record) = turn.record else {
-            return;
-        };
-        let recheck = self.groups.edit(group, |group| {
-            group.answered(view, generation, turn, record)
-        });
+        let recheck = self
+            .groups
+            .edit(group, |group| group.answered(view, generation, turn));
         self.notify_watches(recheck);
     }
 

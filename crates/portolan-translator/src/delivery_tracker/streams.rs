@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, TypeUrl, ViewId};
+use portolan_core::{Delivery, Settlement, ViewId};
 
 use super::reply::StreamState;
+use super::wait::backlog::Backlog;
 use super::wait::latest_nacks::LatestNacks;
 use super::wait::outcome::{NodeOutcome, Rejection};
+use super::wait::target::Target;
 
 #[derive(Debug, Default)]
 pub(crate) struct Streams {
@@ -26,6 +28,7 @@ impl Streams {
         self.by_node.entry(Arc::clone(&node)).or_default().push(id);
         let stream = Stream {
             state: StreamState::new(node),
+            backlog: Backlog::default(),
             latest_nacks: LatestNacks::default(),
         };
         self.by_id.insert(id, stream);
@@ -73,36 +76,46 @@ impl Streams {
 pub(crate) struct Stream {
     /// This outlives the stream, for the status of parts.
     pub(crate) state: StreamState,
-    /// Only waits need these, and only while the stream is open.
+    /// Only waits need the backlog, and only while the stream is open.
+    pub(crate) backlog: Backlog,
+    /// For a source that passes no records on.
     latest_nacks: LatestNacks,
 }
 
 impl Stream {
-    pub(crate) fn acked(&mut self, type_url: &TypeUrl) {
-        self.state.acked(type_url);
-        self.latest_nacks.acked(type_url);
+    pub(crate) fn acked(&mut self, delivery: &Delivery<'_>) {
+        self.backlog.answered(delivery, None);
+        self.state.acked(delivery.type_url);
+        self.latest_nacks.acked(delivery.type_url);
     }
 
-    pub(crate) fn nacked(&mut self, rejection: Rejection, generation: Generation) {
-        self.state.nacked(rejection.clone(), generation);
+    pub(crate) fn nacked(&mut self, delivery: &Delivery<'_>, rejection: Rejection) {
+        self.backlog.answered(delivery, Some(rejection.clone()));
+        self.state.nacked(rejection.clone(), delivery.generation);
         self.latest_nacks.nacked(rejection);
     }
 
     pub(crate) fn settled(&mut self, settlement: Settlement) {
         self.state.settled(settlement);
+        self.backlog.settled(settlement);
         if !settlement.is_rejecting() {
             self.latest_nacks.clear();
         }
     }
 
-    /// The outcome of a publication. `None` until the stream has settled on it or on a newer one.
-    pub(crate) fn outcome(&self, target: Generation) -> Option<NodeOutcome> {
-        let settlement = self.state.progress().settled_on(target)?;
+    /// The outcome of a publication. `None` until the stream has answered it or a newer one.
+    pub(crate) fn outcome(&self, target: &Target) -> Option<NodeOutcome> {
+        let Some(settlement) = self.state.progress().settled_on(target.generation) else {
+            return self.backlog.outcome(target);
+        };
         let mut rejections = Vec::new();
         if settlement.is_rejecting() {
-            rejections = self.latest_nacks.still_applying();
+            rejections = self.backlog.rejections();
+            if rejections.is_empty() {
+                rejections = self.latest_nacks.still_applying();
+            }
         }
-        let outcome = if settlement.generation() > target {
+        let outcome = if settlement.generation() > target.generation {
             NodeOutcome::Superseded {
                 by: settlement.generation(),
                 rejections,

@@ -256,12 +256,16 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         Ok(self.reports())
     }
 
-    /// Waits until the connected nodes of a scope have settled on the models from before this call, and returns the
+    /// Waits until the connected nodes of a scope have ACKed or NACKed the models from before this call, and returns the
     /// outcome for each node. First it [flushes](Self::flush) the loop, then it waits until all nodes of each group
-    /// have settled on the group's publication. At the deadline, counted from this call, it returns the current state.
+    /// have answered the group's publication. At the deadline, counted from this call, it returns the current state.
     ///
     /// It returns at once if no node of the scope is connected.
     ///
+    /// - A NACK decides its node's outcome immediately. An earlier NACK counts while the rejected resource is unchanged.
+    /// - The wait ignores later publications' responses and removals, and types that another source serves.
+    /// - It includes the removals of this and earlier publications. These take ten minutes after a TCP listener has moved to
+    ///   another cluster; see [`WaitScope::without_delayed_removals`].
     /// - If a node disconnects, it can reconnect until the deadline.
     /// - If the content of a group did not change, its existing publication counts.
     /// - If a node skips the publication, a newer one counts.
@@ -336,7 +340,8 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
                         .stages()
                         .and_then(|stages| stages.writer.withheld_until(group));
                     let generation = later.map_or(published, |later| later.max(published));
-                    wait.set_target(group, generation);
+                    let snapshot = self.stages().and_then(|stages| stages.writer.get(group));
+                    wait.set_target(group, generation, snapshot);
                     Publishing::Published(generation)
                 }
                 None => {

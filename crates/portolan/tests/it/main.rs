@@ -24,3 +24,4 @@ mod tenants;
 mod testing;
 #[cfg(all(feature = "consistency", feature = "testing"))]
 mod tracked;
+mod waiting;

@@ -40,7 +40,7 @@ fn deliver(tracker: &Tracker, view: u64, type_url: &TypeUrl, outcome: DeliveryOu
 
 fn begin(tracker: &Tracker, number: u64) -> Wait<'_, &'static str> {
     let wait = tracker.begin(&WaitScope::all());
-    wait.set_target(&"g", generation(number));
+    wait.set_target(&"g", generation(number), None);
     wait
 }
 
@@ -140,6 +140,7 @@ fn a_nack_on_one_stream_makes_the_node_nacked() {
         DeliveryOutcome::Nacked("no such filter"),
     );
     settle(&tracker, 2, 3, true);
+    assert!(is_over(&wait));
     settle(&tracker, 3, 4, false);
     assert_eq!(end(wait)["a"], nacked(&[(&CLUSTER, "no such filter")]));
 }
@@ -328,7 +329,7 @@ fn concurrent_streams_and_waits_leave_no_state() {
                 for _ in 0..500 {
                     let wait = tracker.begin(&WaitScope::all());
                     for group in wait.groups() {
-                        wait.set_target(group, generation(thread % 4));
+                        wait.set_target(group, generation(thread % 4), None);
                     }
                     let over = is_over(&wait);
                     let mut outcomes = wait.end().into_values().flat_map(BTreeMap::into_values);
@@ -415,6 +416,11 @@ fn expected(histories: &[History], node: &str, aimed: Option<(u64, usize)>, now:
                 .iter()
                 .filter(|history| history.is_open(at))
                 .collect();
+            let has_nacked =
+                |history: &&&History| history.settlement(target, aimed, at) == Some((target, true));
+            if open.iter().any(has_nacked) {
+                return "NACKed".to_owned();
+            }
             let settlements: Option<Vec<_>> = open
                 .iter()
                 .map(|history| history.settlement(target, aimed, at))
@@ -428,11 +434,10 @@ fn expected(histories: &[History], node: &str, aimed: Option<(u64, usize)>, now:
                 .map(|settlement| settlement.0)
                 .max()
                 .unwrap_or(target);
-            return match settlements.contains(&(target, true)) {
-                true => "NACKed".to_owned(),
-                false if newest > target => format!("superseded by {newest}"),
-                false => "ACKed".to_owned(),
-            };
+            if newest > target {
+                return format!("superseded by {newest}");
+            }
+            return "ACKed".to_owned();
         }
     }
     match streams.iter().any(|history| history.is_open(now)) {
@@ -479,7 +484,7 @@ proptest! {
                     let mut without_target: Vec<_> = without_target.collect();
                     let at = index % without_target.len().max(1);
                     if let Some((wait, _, aimed)) = without_target.get_mut(at) {
-                        wait.set_target(&"g", generation(newest));
+                        wait.set_target(&"g", generation(newest), None);
                         *aimed = Some((newest, now));
                     }
                 }

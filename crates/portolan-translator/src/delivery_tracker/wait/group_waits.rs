@@ -13,6 +13,7 @@ use portolan_core::{Generation, ViewId};
 use tokio::sync::Notify;
 
 use super::outcome::NodeOutcome;
+use super::target::Target;
 use crate::delivery_tracker::streams::{Stream, Streams};
 
 #[derive(Debug, Default)]
@@ -52,7 +53,7 @@ impl GroupWaits {
     }
 
     /// Sets the publication of a wait.
-    pub(crate) fn set_target(&mut self, number: u64, target: Generation, streams: &Streams) {
+    pub(crate) fn set_target(&mut self, number: u64, target: Target, streams: &Streams) {
         let Some(wait) = self.by_number.get_mut(&number) else {
             return;
         };
@@ -65,7 +66,10 @@ impl GroupWaits {
     pub(crate) fn announced(&mut self, through: Generation, streams: &Streams) {
         let mut announced = Vec::new();
         for (number, wait) in &mut self.by_number {
-            let is_published = wait.target.is_some_and(|target| target <= through);
+            let is_published = wait
+                .target
+                .as_ref()
+                .is_some_and(|target| target.generation <= through);
             if is_published && !wait.is_announced {
                 wait.is_announced = true;
                 announced.push(*number);
@@ -77,7 +81,7 @@ impl GroupWaits {
         }
     }
 
-    pub(crate) fn stream_settled(&mut self, id: ViewId, streams: &Streams) {
+    pub(crate) fn stream_advanced(&mut self, id: ViewId, streams: &Streams) {
         if self.by_number.is_empty() {
             return;
         }
@@ -87,7 +91,7 @@ impl GroupWaits {
         for wait in self.by_number.values_mut() {
             wait.check_stream(id, stream);
         }
-        self.finish_node_if_settled(stream.state.node(), streams);
+        self.finish_node_if_decided(stream.state.node(), streams);
     }
 
     /// `streams` lacks the closed one.
@@ -98,7 +102,7 @@ impl GroupWaits {
             }
         }
         // This may have been the only stream of the node that had not settled.
-        self.finish_node_if_settled(node, streams);
+        self.finish_node_if_decided(node, streams);
     }
 
     /// Checks the streams of all nodes of a wait that have no outcome.
@@ -120,12 +124,12 @@ impl GroupWaits {
             }
         }
         for node in &open_nodes {
-            self.finish_node_if_settled(node, streams);
+            self.finish_node_if_decided(node, streams);
         }
     }
 
-    /// Sets the outcome of a node in every wait for which all streams of the node have settled.
-    fn finish_node_if_settled(&mut self, node: &str, streams: &Streams) {
+    /// Sets the outcome of a node in every wait for which all its streams have an outcome, or one has a NACK.
+    fn finish_node_if_decided(&mut self, node: &str, streams: &Streams) {
         let Some(ids) = streams.of_node(node) else {
             // The node can reconnect before the deadline.
             return;
@@ -138,8 +142,9 @@ impl GroupWaits {
             let NodeWait::Open(outcomes) = state else {
                 continue;
             };
-            let all_have_settled = ids.iter().all(|id| outcomes.contains_key(id));
-            if !all_have_settled {
+            let has_nack = outcomes.values().any(|outcome| !outcome.is_accepted());
+            let all_have_answered = ids.iter().all(|id| outcomes.contains_key(id));
+            if !all_have_answered && !has_nack {
                 continue;
             }
             let outcomes = std::mem::take(outcomes).into_values();
@@ -191,7 +196,7 @@ impl GroupWaits {
 #[derive(Debug)]
 struct GroupWait {
     /// The publication; `None` until it is set.
-    target: Option<Generation>,
+    target: Option<Target>,
     /// Whether the streams were checked after the cache had woken those that the publication affects.
     is_announced: bool,
     nodes: BTreeMap<Arc<str>, NodeWait>,
@@ -201,9 +206,9 @@ struct GroupWait {
 }
 
 impl GroupWait {
-    /// Stores the outcome of a stream if it has settled on the publication or a newer one.
+    /// Stores the outcome of a stream if it has answered the publication or a newer one.
     fn check_stream(&mut self, id: ViewId, stream: &Stream) {
-        let Some(target) = self.target else {
+        let Some(target) = &self.target else {
             return;
         };
         let Some(NodeWait::Open(outcomes)) = self.nodes.get_mut(stream.state.node()) else {
@@ -221,7 +226,7 @@ impl GroupWait {
 
 #[derive(Debug)]
 enum NodeWait {
-    /// The outcomes of the streams that have settled on the publication or a newer one.
+    /// The outcomes of the streams that have answered the publication or a newer one.
     Open(BTreeMap<ViewId, NodeOutcome>),
     Done(NodeOutcome),
 }

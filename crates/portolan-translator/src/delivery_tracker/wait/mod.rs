@@ -1,19 +1,25 @@
 //! A wait across groups. Its state is in the groups, see `group_waits.rs`.
 
+pub(super) mod backlog;
+mod delays;
 pub(super) mod group_waits;
 pub(super) mod latest_nacks;
+mod nacked_resources;
 pub(super) mod outcome;
 pub(super) mod scope;
+pub(super) mod target;
+mod type_backlog;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::{Generation, GroupKey};
+use portolan_core::{Generation, GroupKey, Snapshot};
 
 use self::group_waits::PendingGroups;
 use self::outcome::NodeOutcome;
 use self::scope::WaitScope;
+use self::target::{DelayedRemovals, Target};
 use super::group::GroupMap;
 
 /// A wait for the nodes of some groups. Ends when it is dropped.
@@ -22,6 +28,7 @@ pub(crate) struct Wait<'a, G: GroupKey> {
     /// Identifies the wait in each of its groups.
     number: u64,
     groups: Vec<G>,
+    removals: DelayedRemovals,
     pending: Arc<PendingGroups>,
 }
 
@@ -44,6 +51,7 @@ impl<'a, G: GroupKey> Wait<'a, G> {
             all_groups,
             number,
             groups,
+            removals: scope.removals(),
             pending,
         }
     }
@@ -53,10 +61,15 @@ impl<'a, G: GroupKey> Wait<'a, G> {
         &self.groups
     }
 
-    /// Sets the publication that the nodes of a group must settle on.
-    pub(crate) fn set_target(&self, name: &G, generation: Generation) {
+    /// Sets the publication that the nodes of a group must answer, and its content if that is known.
+    pub(crate) fn set_target(&self, name: &G, generation: Generation, snapshot: Option<Snapshot>) {
+        let target = Target {
+            generation,
+            snapshot,
+            removals: self.removals,
+        };
         self.all_groups
-            .edit(name, |group| group.set_target(self.number, generation));
+            .edit(name, |group| group.set_target(self.number, target));
     }
 
     /// Ends the wait for the nodes of a group.
@@ -64,7 +77,7 @@ impl<'a, G: GroupKey> Wait<'a, G> {
         self.end_of(name);
     }
 
-    /// Waits until every node of the remaining groups has settled.
+    /// Waits until every node of the remaining groups has an outcome.
     pub(crate) async fn settled(&self) {
         self.pending.all_complete().await;
     }

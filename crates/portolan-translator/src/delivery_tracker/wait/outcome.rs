@@ -15,13 +15,15 @@ pub enum NodeOutcome {
     /// An ACK means that the client considers the resources valid, not that they are active yet. A client that has just
     /// started requests one type after another: `Acked` covers the types that it had requested at that time.
     Acked,
-    /// The node received all resources of the publication that it subscribes to, and NACKed some.
+    /// The node NACKed a resource of the publication, possibly one that is unchanged since an earlier NACK. Other resources
+    /// may still be on their way.
     #[non_exhaustive]
     Nacked {
         /// The NACKs, as far as they are known: after a reconnect a client need not repeat them.
         rejections: Vec<Rejection>,
     },
-    /// The node settled on a newer publication of its group and skipped this one.
+    /// A newer publication reached the node's stream during the wait. Without `rejections`, the node has ACKed each resource
+    /// in the version of this publication or a newer one.
     #[non_exhaustive]
     Superseded {
         /// The newer publication.
@@ -46,7 +48,7 @@ impl NodeOutcome {
         }
     }
 
-    /// Combines the outcomes of two settled streams of one node. `Nacked` outweighs `Superseded`, which outweighs `Acked`.
+    /// Combines the outcomes of two streams, or two types, of one node. `Nacked` outweighs `Superseded`, which outweighs `Acked`.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Nacked { rejections }, Self::Nacked { rejections: more }) => Self::Nacked {

@@ -2,6 +2,8 @@ use std::collections::BTreeSet;
 
 use portolan_core::GroupKey;
 
+use super::target::DelayedRemovals;
+
 /// Selects the nodes whose ACKs [`Publisher::wait`](crate::Publisher::wait) waits for: all nodes, some groups, or single nodes.
 ///
 /// ```
@@ -23,7 +25,10 @@ use portolan_core::GroupKey;
 ///
 /// Only nodes that are connected when the wait starts count.
 #[derive(Clone, Debug)]
-pub struct WaitScope<G>(Selection<G>);
+pub struct WaitScope<G> {
+    selection: Selection<G>,
+    removals: DelayedRemovals,
+}
 
 #[derive(Clone, Debug)]
 enum Selection<G> {
@@ -36,24 +41,53 @@ impl<G: GroupKey> WaitScope<G> {
     /// All nodes.
     #[must_use]
     pub const fn all() -> Self {
-        Self(Selection::All)
+        Self::new(Selection::All)
     }
 
     /// All nodes of these groups.
     #[must_use]
     pub fn groups(groups: impl IntoIterator<Item = G>) -> Self {
-        Self(Selection::Groups(groups.into_iter().collect()))
+        Self::new(Selection::Groups(groups.into_iter().collect()))
     }
 
     /// The nodes with these ids, in any group.
     #[must_use]
     pub fn nodes(ids: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self(Selection::Nodes(ids.into_iter().map(Into::into).collect()))
+        Self::new(Selection::Nodes(ids.into_iter().map(Into::into).collect()))
+    }
+
+    /// Does not wait for removals that a safe transition delays. By default, a wait includes the removals of its own and of earlier
+    /// publications.
+    ///
+    /// When a TCP listener moves to another cluster, the old cluster stays for the drain time, ten minutes by default. Use this
+    /// method to learn that the new configuration has arrived. Keep the default if you shut the old backend down after the wait,
+    /// because draining connections still use it.
+    ///
+    /// ```
+    /// use portolan_translator::WaitScope;
+    ///
+    /// let scope = WaitScope::groups(["edge".to_owned()]).without_delayed_removals();
+    /// ```
+    #[must_use]
+    pub const fn without_delayed_removals(mut self) -> Self {
+        self.removals = DelayedRemovals::Ignore;
+        self
+    }
+
+    const fn new(selection: Selection<G>) -> Self {
+        Self {
+            selection,
+            removals: DelayedRemovals::Await,
+        }
+    }
+
+    pub(super) fn removals(&self) -> DelayedRemovals {
+        self.removals
     }
 
     /// The groups in the scope; `None` if it is not limited to groups.
     pub(in crate::delivery_tracker) fn group_names(&self) -> Option<&BTreeSet<G>> {
-        match &self.0 {
+        match &self.selection {
             Selection::Groups(groups) => Some(groups),
             Selection::All | Selection::Nodes(_) => None,
         }
@@ -61,7 +95,7 @@ impl<G: GroupKey> WaitScope<G> {
 
     /// The node ids in the scope; `None` if it is not limited to nodes.
     pub(in crate::delivery_tracker) fn node_ids(&self) -> Option<&BTreeSet<String>> {
-        match &self.0 {
+        match &self.selection {
             Selection::Nodes(ids) => Some(ids),
             Selection::All | Selection::Groups(_) => None,
         }
