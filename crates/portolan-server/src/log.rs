@@ -92,18 +92,24 @@ impl ClientLog {
         self.events[kind].write((node, type_url.as_str(), detail), line);
     }
 
-    /// A stream has waited long for its first publication. All nodes of a group share one line.
-    pub(crate) fn no_snapshot(&self, group: Option<&str>) {
+    /// A stream has waited long for its first publication. The nodes of a group share one line for each remedy.
+    pub(crate) fn no_snapshot(&self, group: Option<&str>, has_resources: bool) {
         let group = cut(group.unwrap_or_default(), MAX_LOGGED);
-        let remedy = "correct node.id or node.cluster in the client's bootstrap, or publish a snapshot for this group; if the source or a check has failed, an earlier line has the error";
-        self.no_snapshot.write(group, |suppressed| {
-            tracing::warn!(
-                group,
-                remedy,
-                suppressed,
-                "node gets nothing, because its group has no snapshot for it"
-            );
-        });
+        // A client with resources was served before, so its bootstrap has worked.
+        let remedy = if has_resources {
+            "the client has reconnected and keeps its configuration; check that the source is valid and still has this group; if the source or a check has failed, an earlier line has the error"
+        } else {
+            "correct node.id or node.cluster in the client's bootstrap, or publish a snapshot for this group; if the source or a check has failed, an earlier line has the error"
+        };
+        self.no_snapshot
+            .write((group, has_resources), |suppressed| {
+                tracing::warn!(
+                    group,
+                    remedy,
+                    suppressed,
+                    "node gets nothing, because its group has no snapshot for it"
+                );
+            });
     }
 
     /// A client has waited long for names that do not exist. All nodes with these names share one line.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use portolan_engine::Session;
+use portolan_engine::{Request, Session};
 use tokio::time::Instant;
 
 use super::state::OpenStream;
@@ -20,6 +20,8 @@ const NAME_WAIT: Duration = Duration::from_secs(10);
 pub(super) struct LongWaits {
     /// `None` after the first publication, and after the warning.
     snapshot_deadline: Option<Instant>,
+    /// Whether the client has reported a version. Before the first publication, it can only be from an earlier stream.
+    has_resources: bool,
 }
 
 impl LongWaits {
@@ -27,7 +29,12 @@ impl LongWaits {
     pub(super) fn new() -> Self {
         Self {
             snapshot_deadline: Some(Instant::now() + SNAPSHOT_WAIT),
+            has_resources: false,
         }
+    }
+
+    pub(super) fn note_request(&mut self, request: &Request) {
+        self.has_resources |= !request.versions().is_empty();
     }
 
     /// The time of the next warning. The clock of the session starts at `epoch`.
@@ -52,7 +59,9 @@ impl LongWaits {
         }
         let is_due = |deadline: &mut Instant| *deadline <= server.epoch + now;
         if self.snapshot_deadline.take_if(is_due).is_some() {
-            server.log.no_snapshot(stream.info.group());
+            server
+                .log
+                .no_snapshot(stream.info.group(), self.has_resources);
         }
         let Some(subscribed_until) = now.checked_sub(NAME_WAIT) else {
             return;

@@ -292,3 +292,21 @@ async fn ten_thousand_wrong_names_cause_one_short_line() {
     assert!(line.contains("forged") && !line.contains('\n'), "{line}");
     assert!(line.len() < 700, "{line}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_client_without_resources_is_told_to_correct_its_bootstrap() {
+    let warnings = Warnings::record();
+    let xds = server(&TestSource::default());
+    for (version, remedy) in [
+        ("", "correct node.id"),
+        ("1", "check that the source is valid"),
+    ] {
+        let mut client = Client::open(&xds, SOTW).await;
+        client.send(&DiscoveryRequest {
+            version_info: version.into(),
+            ..clusters("n")
+        });
+        client.pass(16 * SECOND).await;
+        warnings.one_with(remedy);
+    }
+}
