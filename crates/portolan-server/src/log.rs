@@ -1,6 +1,7 @@
 //! Log lines that every client can cause, and their limits.
 
 use std::hash::Hash;
+use std::net::SocketAddr;
 use std::sync::Mutex;
 
 use portolan_core::internal::{GRPC_SERVER_PREFIX, lock};
@@ -8,6 +9,7 @@ use portolan_core::well_known::LISTENER;
 use portolan_core::{LogLimit, Name, Peer, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
+use tracing::field;
 
 use crate::CloseReason;
 use crate::grpc_status::Rejection;
@@ -132,9 +134,11 @@ impl ClientLog {
     }
 
     /// A client has called a service of Envoy's API that the routes do not have.
-    pub(crate) fn unknown_service(&self, service: &str, remedy: &str) {
+    pub(crate) fn unknown_service(&self, peer: Option<SocketAddr>, service: &str, remedy: &str) {
+        let peer = peer.map(field::display);
         self.unknown_service.write(service, |suppressed| {
             tracing::warn!(
+                peer,
                 service,
                 remedy,
                 suppressed,
@@ -144,10 +148,12 @@ impl ClientLog {
     }
 
     /// A client has polled a path of the REST variant that the routes do not have.
-    pub(crate) fn unserved_rest(&self, path: &str) {
+    pub(crate) fn unserved_rest(&self, peer: Option<SocketAddr>, path: &str) {
+        let peer = peer.map(field::display);
         let remedy = "set the client's api_type to DELTA_GRPC or GRPC, or serve REST: with --rest for `portolan serve`, or with the routes of the crate portolan-rest";
         self.unserved_rest.write(path, |suppressed| {
             tracing::warn!(
+                peer,
                 path,
                 remedy,
                 suppressed,
@@ -157,10 +163,11 @@ impl ClientLog {
     }
 
     /// The server did not accept a call.
-    pub(crate) fn not_opened(&self, service: &str, rejection: Rejection) {
+    pub(crate) fn not_opened(&self, peer: Option<SocketAddr>, service: &str, rejection: Rejection) {
+        let peer = peer.map(field::display);
         self.denied.write(
             (service, rejection),
-            |suppressed| tracing::warn!(service, %rejection, suppressed, "stream not opened"),
+            |suppressed| tracing::warn!(peer, service, %rejection, suppressed, "stream not opened"),
         );
     }
 }

@@ -18,6 +18,7 @@ use tower_service::Service;
 use super::LoadReports;
 use super::stream::LoadStream;
 use crate::grpc_status::Rejection;
+use crate::peer::connection_of;
 use crate::service::grpc_response;
 
 /// The gRPC service of [`LoadReports`].
@@ -57,9 +58,10 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
+        let peer = connection_of(request.extensions());
         ready(Ok(self.open(request.map(Body::new)).unwrap_or_else(
             |rejection| {
-                self.0.0.server.log.not_opened(Self::NAME, rejection);
+                self.0.0.server.log.not_opened(peer, Self::NAME, rejection);
                 rejection.status().into_http()
             },
         )))

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::{Code, Status};
+use tracing::{Span, field};
 
 use super::{LoadReport, LoadService, Shared};
 use crate::grpc_status::Rejection;
@@ -18,6 +19,7 @@ use crate::limits::stream_count::Place;
 use crate::peer::connection_of;
 use crate::service::accept;
 use crate::stream::Signal;
+use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Bounds, Requests, load_report, parse_node};
 use crate::{AdmissionRequest, CloseReason, Method, RequestInfo, StreamInfo};
 
@@ -78,13 +80,20 @@ impl LoadStream {
             },
         };
         if reason.is_denial() {
-            let span = tracing::info_span!("load_stream", peer = ?self.info.peer().address());
-            span.in_scope(|| self.shared.server.log.denied(self.info.peer(), &reason));
+            self.span()
+                .in_scope(|| self.shared.server.log.denied(self.info.peer(), &reason));
         }
         match reason.status() {
             status if status.code() == Code::Ok => Ok(None),
             status => Err(status),
         }
+    }
+
+    /// Names the client in log lines of any level.
+    fn span(&self) -> Span {
+        let peer = self.info.peer().address().map(field::display);
+        let node = self.info.node().map(|node| cut(node.id(), MAX_LOGGED));
+        tracing::error_span!("load_stream", peer, node)
     }
 
     /// Reads reports until a response is due, which is only after the first request.

@@ -17,6 +17,7 @@ use tower_service::Service;
 use super::kind::{Description, ServiceKind};
 use crate::grpc_status::Rejection;
 use crate::lease::Lease;
+use crate::peer::connection_of;
 use crate::shared::Shared;
 use crate::stream::{Call, spawn};
 use crate::wire::{Bounds, Requests};
@@ -118,9 +119,10 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let service = Description::of::<K>();
+        let peer = connection_of(request.extensions());
         let opened = open(&self.server, &service, request.map(Body::new));
         ready(Ok(opened.unwrap_or_else(|rejection| {
-            self.server.log.not_opened(K::NAME, rejection);
+            self.server.log.not_opened(peer, K::NAME, rejection);
             #[cfg(feature = "metrics")]
             self.server.observatory.not_opened(rejection);
             rejection.status().into_http()

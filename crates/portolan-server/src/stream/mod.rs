@@ -65,7 +65,8 @@ pub(crate) fn spawn(
 ) -> Body {
     let (stream, body) = OpenStream::new(server, place, &call);
     let info = &stream.info;
-    let span = tracing::info_span!(
+    // The span names the client of each event, so a filter that passes any event must pass the span too.
+    let span = tracing::error_span!(
         "xds_stream",
         id = info.id(),
         service = info.service(),

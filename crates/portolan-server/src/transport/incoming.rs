@@ -223,6 +223,7 @@ impl Incoming {
         {
             tracing::debug!(%error, "connection setup failed");
         }
+        let peer = stream.peer_addr().ok().map(tracing::field::display);
         let connection =
             self.connections
                 .admit(stream, self.max_connections, self.handshake_timeout, layers);
@@ -231,7 +232,12 @@ impl Incoming {
             let refusals = &self.acceptor.refusals;
             refusals.record(Refusal::TooManyConnections { max });
             self.refused.write((), |suppressed| {
-                tracing::warn!(max, suppressed, "connection closed: too many connections")
+                tracing::warn!(
+                    peer,
+                    max,
+                    suppressed,
+                    "connection closed: too many connections"
+                )
             });
         }
         connection

@@ -54,12 +54,12 @@ impl Visit for Fields {
     }
 }
 
-/// The message is the first field of an event. A later field with this name is an ordinary one.
+/// The message is the first field of an event. The row also lists fields without a value.
 fn row(event: &Event<'_>) -> String {
     let mut fields = Fields::default();
     event.record(&mut fields);
     let (_, message) = fields.0.remove(0);
-    let names = fields.0.iter().map(|(name, _)| format!("`{name}`"));
+    let names = event.fields().skip(1).map(|name| format!("`{name}`"));
     let level = event.metadata().level();
     format!(
         "| {level} | `{message}` | {} |",
