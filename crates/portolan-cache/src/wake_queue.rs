@@ -6,7 +6,7 @@ use std::task::Waker;
 use portolan_core::Announced;
 use portolan_core::internal::lock;
 
-use crate::contain::contain;
+use crate::contain::WAKER;
 
 /// Maximum number of streams that are woken before another item is served. It limits the time under the item's lock to
 /// some microseconds.
@@ -87,7 +87,7 @@ impl<T> WakeQueue<T> {
     fn wake_announcers(&self) {
         let waiting = mem::take(&mut lock(&self.0).waiting);
         for waker in waiting {
-            contain(|| waker.wake());
+            WAKER.contain(|| waker.wake());
         }
     }
 }
@@ -112,7 +112,7 @@ impl<T: Audience> WakeQueue<T> {
             // An item without outdated streams also uses the budget.
             left = left.saturating_sub(wakers.len().max(1));
             for waker in wakers.drain(..) {
-                contain(move || waker.wake_by_ref());
+                WAKER.contain(move || waker.wake_by_ref());
             }
             served(&item);
         }

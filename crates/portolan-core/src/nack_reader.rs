@@ -16,6 +16,16 @@ impl NackReader {
         Self(AssertUnwindSafe(Arc::new(read)))
     }
 
+    /// Returns a reader that passes the message of each panic to `report`.
+    pub(crate) fn reporting(self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        let read = self.0.0;
+        Self::new(move |message| {
+            catch_panic(|| read(message))
+                .inspect_err(|panic| report(panic))
+                .unwrap_or_default()
+        })
+    }
+
     /// The names in a message. A client chooses the message, so a panic of the function only means that there are none.
     pub(crate) fn read(&self, message: &str) -> Vec<Name> {
         let read: &Read = &**self.0;

@@ -342,6 +342,14 @@ impl ResourceType {
         self.on_invalid
     }
 
+    /// Passes each panic of the NACK reader to `report`, because neither this crate nor the engine has a log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reporting_panics(mut self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.nack_reader = self.nack_reader.map(|reader| reader.reporting(report));
+        self
+    }
+
     /// The names that the function of [`with_nack_reader`](Self::with_nack_reader) finds in a message. Empty without a function.
     #[doc(hidden)]
     #[must_use]

@@ -13,6 +13,7 @@ use tracing::field;
 
 use crate::CloseReason;
 use crate::grpc_status::Rejection;
+use crate::panics::Panics;
 use crate::text::{Few, MAX_LOGGED, cut};
 
 /// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as
@@ -26,7 +27,9 @@ pub(crate) struct Limited {
 /// The limited lines of a server.
 #[derive(Debug, Default)]
 pub(crate) struct ClientLog {
+    pub(crate) panics: Panics,
     connected: Limited,
+    slow_admission: Limited,
     denied: Limited,
     no_snapshot: Limited,
     unknown_names: Limited,
@@ -56,6 +59,12 @@ impl ClientLog {
         let address = peer.address().map(|address| address.ip());
         self.denied.write((address, text), |suppressed| {
             tracing::warn!(reason, ?code, text, suppressed, "client denied")
+        });
+    }
+
+    pub(crate) fn slow_admission(&self, node: &str) {
+        self.slow_admission.write(node, |suppressed| {
+            tracing::warn!(suppressed, "admission check takes more than 10 s");
         });
     }
 

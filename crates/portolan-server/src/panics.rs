@@ -1,8 +1,11 @@
 //! Runs external code and catches its panics.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use portolan_core::internal::catch_panic;
+use portolan_engine::SessionConfig;
 
 use crate::log::Limited;
 use crate::text::cut;
@@ -14,15 +17,44 @@ pub(crate) struct Panics(Arc<Limited>);
 impl Panics {
     /// Runs external code with [`catch_panic`]. Logs a panic and returns `None`.
     pub(crate) fn contain<T>(&self, what: &'static str, run: impl FnOnce() -> T) -> Option<T> {
-        match catch_panic(run) {
-            Ok(value) => Some(value),
-            Err(panic) => {
-                let panic = cut(&panic, 1024);
-                self.0.write(panic, |suppressed| {
-                    tracing::error!(panic, suppressed, "{what} panicked")
-                });
-                None
-            }
-        }
+        catch_panic(run)
+            .inspect_err(|panic| self.log(what, panic))
+            .ok()
     }
+
+    /// Like [`contain`](Self::contain), for a future.
+    pub(crate) fn contain_future<F: Future>(
+        &self,
+        what: &'static str,
+        future: F,
+    ) -> impl Future<Output = Option<F::Output>> + use<F> {
+        let panics = self.clone();
+        // An `async fn` that pins its argument would store the future twice.
+        let mut future = Box::pin(future);
+        poll_fn(
+            move |cx| match panics.contain(what, || future.as_mut().poll(cx)) {
+                Some(poll) => poll.map(Some),
+                None => Poll::Ready(None),
+            },
+        )
+    }
+
+    fn log(&self, what: &'static str, panic: &str) {
+        let panic = cut(panic, 1024);
+        self.0.write(panic, |suppressed| {
+            tracing::error!(panic, suppressed, "{what} panicked")
+        });
+    }
+}
+
+/// Makes the NACK readers of all types log their panics.
+pub(crate) fn log_nack_readers(session: SessionConfig) -> SessionConfig {
+    let panics = Panics::default();
+    let mut types = session.types().clone();
+    for resource_type in session.types().iter().cloned() {
+        let panics = panics.clone();
+        types = types
+            .with(resource_type.reporting_panics(move |panic| panics.log("a NACK reader", panic)));
+    }
+    session.with_types(types)
 }

@@ -18,6 +18,7 @@ use crate::limits::start_queue::StartQueue;
 use crate::limits::stream_count::{Place, StreamCount};
 use crate::log::ClientLog;
 use crate::observe::Observatory;
+use crate::panics::log_nack_readers;
 use crate::shutdown::Drain;
 use crate::stream::{IgnoredFetches, NackSecrets, OpenStreams, RecentStreams, UnackedAtDisconnect};
 use crate::transport::Lenders;
@@ -62,7 +63,7 @@ impl Shared {
         config: Config,
         ready: bool,
     ) -> Self {
-        let session = Arc::new(session);
+        let session = Arc::new(log_nack_readers(session));
         Self {
             observatory: Observatory::new(&session),
             request_memory: Arc::new(RequestMemory::new(

@@ -8,6 +8,7 @@ use crate::archive::Secrets;
 use crate::cache::SteeredCache;
 use crate::commands::Steering;
 use crate::driver::stores::Stores;
+use crate::panics::ContainedStore;
 use crate::registry::Groups;
 use crate::rollout::plan::RolloutPlan;
 use crate::settings::{Settings, Sharing};
@@ -120,7 +121,7 @@ impl SteeringBuilder {
     ///
     /// Rollouts pause while a store that you set here fails, because another replica may have stopped them.
     pub fn with_decisions(mut self, store: impl DecisionStore) -> Self {
-        self.decisions = Some(Box::new(store));
+        self.decisions = Some(Box::new(ContainedStore::new(store)));
         self.settings.is_shared = true;
         self
     }

@@ -238,6 +238,7 @@ mod delivery_tracker;
 mod endpoint_list;
 mod gate;
 mod group_watch;
+mod hook_log;
 mod last_accepted;
 mod model_source;
 mod past_denial;

@@ -8,7 +8,7 @@ use portolan_core::internal::lock;
 use portolan_core::{Generation, Name, Publication, Resource, ResourceSet, ViewId};
 
 use super::watched_names::Watched;
-use crate::contain::contain;
+use crate::contain::WAKER;
 use crate::head::Head;
 use crate::sleepers::Sleepers;
 use crate::wake_queue::Audience;
@@ -195,7 +195,7 @@ impl Streams {
         };
         drop(state);
         if let Some(waker) = waker {
-            contain(move || waker.wake_by_ref());
+            WAKER.contain(move || waker.wake_by_ref());
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use portolan_core::internal::lock;
 use portolan_core::{Name, TypeUrl};
 
-use crate::contain::contain;
+use crate::contain::CLASH_OBSERVER;
 
 /// A name for which two parts of a union have different content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,7 +160,7 @@ impl Clashes {
             hidden: &self.parts[sides.hidden],
         };
         for observer in &self.observers {
-            contain(|| {
+            CLASH_OBSERVER.contain(|| {
                 if begins {
                     observer.began(&clash)
                 } else {

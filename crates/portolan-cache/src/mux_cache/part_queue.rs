@@ -5,7 +5,7 @@ use std::task::{Wake, Waker};
 use portolan_core::internal::lock;
 use portolan_core::{Announced, Source};
 
-use crate::contain::contain;
+use crate::contain::{MUX_PART, WAKER};
 
 /// The parts that may have outdated streams, and the wakers of the server's announcers.
 ///
@@ -95,7 +95,7 @@ impl PartQueue {
                 self.give_waker(part, &*parts[part]);
             }
             let mut announced = Announced::All;
-            contain(|| announced = parts[part].announce(share));
+            MUX_PART.contain(|| announced = parts[part].announce(share));
             if announced != Announced::All {
                 lock(&self.0).parts[part].is_outdated = true;
             }
@@ -129,7 +129,7 @@ impl PartQueue {
     fn give_waker(self: &Arc<Self>, part: usize, source: &dyn Source) {
         let queue = Arc::downgrade(self);
         let waker = Waker::from(Arc::new(PartWaker { queue, part }));
-        contain(|| source.register_announcer(waker));
+        MUX_PART.contain(|| source.register_announcer(waker));
     }
 
     fn mark_outdated(&self, part: usize) {
@@ -141,7 +141,7 @@ impl PartQueue {
         let waiting = mem::take(&mut state.waiting);
         drop(state);
         for waker in waiting {
-            contain(|| waker.wake());
+            WAKER.contain(|| waker.wake());
         }
     }
 }

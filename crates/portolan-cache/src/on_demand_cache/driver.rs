@@ -11,11 +11,12 @@ use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use portolan_core::GroupKey;
+use portolan_core::internal::panic_message;
 
 use super::resolution::{RequestedName, Resolution};
 use super::resolutions::Resolutions;
 use super::step::{Step, Ticket};
-use crate::contain::contain;
+use crate::contain::RESOLVER;
 
 /// Number of rounds after which other tasks can run. A client can cause very many steps at once.
 const ROUNDS_AT_ONCE: usize = 16;
@@ -61,7 +62,7 @@ impl<K: GroupKey> Resolutions<K> {
                     // After an abort, the ticket may already belong to the next resolution.
                     if let Ok(outcome) = outcome {
                         aborts.remove(&ticket);
-                        results.push((ticket, Result::ok(outcome)));
+                        results.push((ticket, unless_panicked(outcome)));
                     }
                 }
                 if !results.is_empty() {
@@ -84,7 +85,7 @@ impl<K: GroupKey> Resolutions<K> {
                         Step::Cancel(ticket) => abort(&mut aborts, ticket),
                         Step::Release(ticket, requested) => {
                             abort(&mut aborts, ticket);
-                            contain(|| resolver.released(&requested));
+                            RESOLVER.contain(|| resolver.released(&requested));
                         }
                     }
                 }
@@ -97,6 +98,12 @@ impl<K: GroupKey> Resolutions<K> {
         })
         .await
     }
+}
+
+fn unless_panicked(outcome: std::thread::Result<Resolution>) -> Option<Resolution> {
+    outcome
+        .map_err(|payload| RESOLVER.log(&panic_message(&*payload)))
+        .ok()
 }
 
 fn abort(aborts: &mut BTreeMap<Ticket, AbortHandle>, ticket: Ticket) {

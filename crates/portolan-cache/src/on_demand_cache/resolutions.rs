@@ -18,11 +18,15 @@ use super::store::Store;
 // 3. Wait until the waker is woken, the time of `deadline` is reached, or a resolution completes. Pass its result to `answer`.
 pub struct Resolutions<K: GroupKey> {
     pub(super) store: Arc<Store<K>>,
+    _log: LogDrop,
 }
 
 impl<K: GroupKey> Resolutions<K> {
     pub(super) fn new(store: Arc<Store<K>>) -> Self {
-        Self { store }
+        Self {
+            store,
+            _log: LogDrop,
+        }
     }
 
     /// Registers a waker for the next step. Replaces the previous one.
@@ -62,5 +66,15 @@ impl<K: GroupKey> Resolutions<K> {
 impl<K: GroupKey> fmt::Debug for Resolutions<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Resolutions").finish_non_exhaustive()
+    }
+}
+
+/// The cache outlives its `Resolutions`, and its clients then wait for new names indefinitely.
+struct LogDrop;
+
+impl Drop for LogDrop {
+    fn drop(&mut self) {
+        // This is no warning, because a clean shutdown drops the value too.
+        tracing::info!("names are no longer resolved, because Resolutions was dropped");
     }
 }

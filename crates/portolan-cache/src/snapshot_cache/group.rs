@@ -13,7 +13,7 @@ use super::lifecycle::{Event, Lifecycle};
 use super::publications::{PastPublication, Publications, Stored};
 use super::subscribers::Slot;
 use super::wake_order::Seats;
-use crate::contain::contain;
+use crate::contain::WAKER;
 use crate::head::Head;
 use crate::wake_queue::Audience;
 
@@ -391,6 +391,6 @@ impl Place {
 
 fn wake(waker: Option<Arc<Waker>>) {
     if let Some(waker) = waker {
-        contain(move || waker.wake_by_ref());
+        WAKER.contain(move || waker.wake_by_ref());
     }
 }

@@ -10,7 +10,7 @@ use portolan_core::{
 use super::group::{Group, Place};
 use super::groups::Groups;
 use super::lifecycle::Event;
-use crate::contain::contain;
+use crate::contain::{DELIVERY_SINK, GROUP_OBSERVER};
 use crate::head::Head;
 use crate::wake_queue::WakeQueue;
 
@@ -156,7 +156,7 @@ impl<K: GroupKey> Store<K> {
 
     pub(super) fn notify_sinks(&self, notify: impl Fn(&dyn DeliverySink<K>)) {
         for sink in &self.delivery_sinks {
-            contain(|| notify(&**sink));
+            DELIVERY_SINK.contain(|| notify(&**sink));
         }
     }
 
@@ -212,7 +212,7 @@ impl<K: GroupKey> Store<K> {
 
     fn notify_observers(&self, key: &K, event: &Event) {
         for observer in &self.observers {
-            contain(|| match event {
+            GROUP_OBSERVER.contain(|| match event {
                 Event::FirstNode(node, peer) => observer.first_node(key, node, peer),
                 Event::LastNodeLeft => observer.last_node_left(key),
             });

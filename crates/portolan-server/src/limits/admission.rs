@@ -1,14 +1,20 @@
 use std::fmt::{self, Debug};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use http::{Extensions, HeaderMap};
 use portolan_core::internal::lock;
 use portolan_core::{Node, Peer, StreamError};
 use portolan_engine::Variant;
+use tokio::time::{Instant, timeout};
 
+use crate::log::ClientLog;
 use crate::stream::OpenStreams;
-use crate::{Method, RequestInfo};
+use crate::{CloseReason, Method, RequestInfo};
+
+/// A longer check is logged. The line precedes Envoy's default `initial_fetch_timeout` of 15 s.
+const SLOW_CHECK: Duration = Duration::from_secs(10);
 
 /// Decides which clients get a stream. Without an admission check, the server accepts all clients.
 ///
@@ -28,7 +34,8 @@ use crate::{Method, RequestInfo};
 /// The server calls the check once per stream, after the first request, which contains the node. Until the check has returned,
 /// the server sends nothing on the stream and reads no further requests, so the check should be fast. With
 /// [`with_admission_per_request`](crate::XdsServerBuilder::with_admission_per_request) the server also checks each
-/// further request. If the check panics, the server closes the stream.
+/// further request. If the check panics, the server logs an error and closes the stream. The check has no time limit, but the
+/// server logs a warning after 10 s.
 ///
 /// If you call [`close_streams`](crate::XdsServer::close_streams) while an admitted stream still waits for its first response, the
 /// server can check that stream again, because you may just have revoked its client.
@@ -64,6 +71,30 @@ impl<A: Admission> BoxedAdmission for A {
     fn admit_boxed<'a>(&'a self, request: AdmissionRequest<'a>) -> Decision<'a> {
         Box::pin(self.admit(request))
     }
+}
+
+/// Runs a check, and logs it if it is slow or panics.
+pub(crate) async fn decide(
+    admission: &dyn BoxedAdmission,
+    request: AdmissionRequest<'_>,
+    log: &ClientLog,
+) -> Result<(), CloseReason> {
+    let node = request.node.id();
+    let started = Instant::now();
+    let check = async move { admission.admit_boxed(request).await };
+    let mut check = pin!(log.panics.contain_future("an admission check", check));
+    let in_time = timeout(SLOW_CHECK, &mut check).await;
+    // A check that blocks its thread completes before the timeout is polled.
+    if started.elapsed() >= SLOW_CHECK {
+        log.slow_admission(node);
+    }
+    let decision = match in_time {
+        Ok(decision) => decision,
+        Err(_) => check.await,
+    };
+    decision
+        .ok_or(CloseReason::Panicked)?
+        .map_err(CloseReason::NotAdmitted)
 }
 
 /// The facts by which an [`Admission`] check decides: the client's node, its certificate, and the headers of its call.

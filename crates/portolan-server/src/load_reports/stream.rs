@@ -11,10 +11,11 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::{Code, Status};
-use tracing::{Span, field};
+use tracing::{Instrument, Span, field};
 
 use super::{LoadReport, LoadService, Shared};
 use crate::grpc_status::Rejection;
+use crate::limits::admission::decide;
 use crate::limits::stream_count::Place;
 use crate::peer::connection_of;
 use crate::service::accept;
@@ -150,7 +151,7 @@ impl LoadStream {
         };
         let request = &SotwRequest::default().into();
         let attached = Mutex::default();
-        let decision = admission.admit_boxed(AdmissionRequest {
+        let request = AdmissionRequest {
             service: LoadService::NAME,
             method: Method::Stream,
             peer: self.info.peer(),
@@ -166,8 +167,11 @@ impl LoadStream {
             attached: &attached,
             open_streams: &server.open_streams,
             stream_id: self.info.id(),
-        });
-        decision.await.map_err(CloseReason::NotAdmitted)?;
+        };
+        let span = self.span();
+        decide(&**admission, request, &server.log)
+            .instrument(span)
+            .await?;
         if let Some(peer) = unpoisoned(attached.into_inner()) {
             self.info.set_peer(peer);
         }

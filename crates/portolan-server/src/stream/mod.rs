@@ -74,7 +74,10 @@ pub(crate) fn spawn(
         peer = info.peer().address().map(field::display),
         node = field::Empty,
     );
-    tokio::spawn(serve(stream, call, requests).instrument(span));
+    // The task calls the user's node hash, source and settings for a client.
+    let panics = stream.server.log.panics.clone();
+    let task = panics.contain_future("a stream", serve(stream, call, requests));
+    tokio::spawn(task.instrument(span));
     Body::new(body)
 }
 

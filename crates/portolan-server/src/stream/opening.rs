@@ -8,6 +8,7 @@ use portolan_core::internal::unpoisoned;
 use portolan_core::{Node, View};
 
 use super::state::{Call, OpenStream};
+use crate::limits::admission::decide;
 use crate::limits::start_queue::Start;
 use crate::peer::connection_of;
 use crate::text::{MAX_LOGGED, cut};
@@ -140,7 +141,7 @@ pub(super) async fn admit(
     };
     let server = Arc::clone(&stream.server);
     let attached = Mutex::default();
-    let decision = admission.admit_boxed(AdmissionRequest {
+    let request = AdmissionRequest {
         service: call.service,
         method: call.method,
         peer: &call.peer,
@@ -151,11 +152,13 @@ pub(super) async fn admit(
         attached: &attached,
         open_streams: &server.open_streams,
         stream_id: stream.info.id(),
-    });
+    };
+    // Boxed, because each open stream would otherwise keep the memory for this future.
+    let decision = Box::pin(decide(&*admission, request, &server.log));
     tokio::select! {
         biased;
         reason = stream.interrupted() => return Err(reason),
-        decision = decision => decision.map_err(CloseReason::NotAdmitted)?,
+        decision = decision => decision?,
     }
     if let Some(peer) = unpoisoned(attached.into_inner()) {
         stream.info.set_peer(peer.clone());

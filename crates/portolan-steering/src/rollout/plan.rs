@@ -8,6 +8,7 @@ use std::time::Duration;
 use portolan_core::{MetadataValue, Node};
 
 use crate::configuration::ConfigId;
+use crate::panics::Panics;
 
 /// The steps in which each new [configuration](crate) reaches the nodes of a group.
 ///
@@ -79,7 +80,13 @@ impl RolloutPlan {
     where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        self.health_check = Some(Arc::new(move |canary| Box::pin(check(canary))));
+        let check = Arc::new(check);
+        let panics = Arc::new(Panics::new("a health check"));
+        self.health_check = Some(Arc::new(move |canary| {
+            let check = Arc::clone(&check);
+            let panics = Arc::clone(&panics);
+            Box::pin(async move { panics.contain(|| check(canary)).await? })
+        }));
         self
     }
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{catch_panic, lock};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -54,8 +54,12 @@ impl<M: Send + 'static> Feed<M> {
         &mut self,
         build: impl FnOnce() -> Result<M, E> + Send + 'static,
     ) {
-        let built = spawn_blocking(|| build().map_err(Into::into)).await;
-        let built = built.unwrap_or_else(|panic| Err(panic.into()));
+        let built = spawn_blocking(|| catch_panic(|| build().map_err(Into::into))).await;
+        let built = match built {
+            Ok(Ok(built)) => built,
+            Ok(Err(panic)) => Err(self.reporter.panicked(&panic)),
+            Err(cancelled) => Err(cancelled.into()),
+        };
         let partly = built.as_ref().err().and_then(|error| error.downcast_ref());
         self.groups = partly.and_then(|partly: &PartlyInvalid| partly.groups.clone());
         self.content = match built {
@@ -114,6 +118,21 @@ impl Reporter {
             start: Instant::now(),
             limit: Arc::default(),
         }
+    }
+
+    /// Logs a panic of the source or its sink, and returns the error for the status.
+    pub(super) fn panicked(&self, panic: &str) -> BoxError {
+        let line = lock(&self.limit).next_line_for(panic, self.start.elapsed());
+        if let Some(suppressed) = line {
+            let source = &*self.name;
+            tracing::error!(
+                source,
+                panic = LogLimit::cut(panic),
+                suppressed,
+                "a model source panicked"
+            );
+        }
+        format!("panicked: {panic}").into()
     }
 
     pub(super) fn unavailable(&self, error: &(dyn Error + 'static)) {

@@ -16,14 +16,14 @@ use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
 #[cfg(feature = "metrics")]
 use crate::status::metrics::record_source;
-use crate::{BoxError, Problem, Publisher};
+use crate::{BoxError, Problem, Publisher, hook_log};
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(2);
 /// An attempt that lasts this long resets the delay.
 const STABLE: Duration = Duration::from_secs(10);
 
-/// The task that follows a [`ModelSource`]. The task ends when the last clone is dropped.
+/// The task that follows a [`ModelSource`]. Dropping the last clone ends the task, and logs the source at the INFO level.
 #[derive(Clone, Debug)]
 #[must_use = "dropping the follower stops the updates"]
 pub struct Follower(Arc<Followed>);
@@ -141,7 +141,7 @@ impl Follower {
         let requests = feed.requests();
         tokio::spawn(async move {
             tokio::select! {
-                () = reporter.status.closed() => {}
+                () = reporter.status.closed() => hook_log::follower_dropped(&reporter.name),
                 never = retry(source, feed, &reporter) => match never {},
                 never = report_lag(&reporter) => match never {},
             }
@@ -191,7 +191,7 @@ async fn retry<S: ModelSource>(
     let mut delay = FIRST_DELAY;
     loop {
         let started = Instant::now();
-        let Err(error) = attempt(&mut source, &mut feed).await;
+        let Err(error) = attempt(&mut source, &mut feed, reporter).await;
         reporter.unavailable(&*error);
         if started.elapsed() >= STABLE {
             delay = FIRST_DELAY;
@@ -204,11 +204,12 @@ async fn retry<S: ModelSource>(
 async fn attempt<S: ModelSource>(
     source: &mut S,
     feed: &mut Feed<S::Model>,
+    reporter: &Reporter,
 ) -> Result<Infallible, BoxError> {
     let mut watch = pin!(async { source.watch(feed).await });
     poll_fn(|cx| {
         catch_panic(|| watch.as_mut().poll(cx))
-            .unwrap_or_else(|panic| Poll::Ready(Err(format!("panicked: {panic}").into())))
+            .unwrap_or_else(|panic| Poll::Ready(Err(reporter.panicked(&panic))))
     })
     .await
 }

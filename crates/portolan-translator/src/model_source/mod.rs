@@ -30,7 +30,7 @@ use crate::BoxError;
 /// use std::net::SocketAddr;
 /// use std::time::Duration;
 ///
-/// use portolan_translator::{BoxError, Feed, ModelSource, Publisher};
+/// use portolan_translator::{BoxError, Feed, Follower, ModelSource, Publisher};
 /// use tokio::time::{sleep, timeout};
 ///
 /// # async fn query_addresses() -> std::io::Result<Vec<String>> { Ok(Vec::new()) }
@@ -54,11 +54,13 @@ use crate::BoxError;
 ///     }
 /// }
 ///
-/// # async fn start(publisher: &Publisher<Vec<SocketAddr>, String>) {
-/// let database = publisher.follow("database", Database);
-/// database.loaded().await;
-/// println!("{}", database.status());
-/// # }
+/// /// Keep the result for as long as you serve. Dropping it stops the updates.
+/// async fn start(publisher: &Publisher<Vec<SocketAddr>, String>) -> Follower {
+///     let follower = publisher.follow("database", Database);
+///     follower.loaded().await;
+///     println!("{}", follower.status());
+///     follower
+/// }
 /// ```
 pub trait ModelSource: Send + 'static {
     /// The model.

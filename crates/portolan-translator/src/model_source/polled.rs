@@ -21,13 +21,16 @@ const MIN_INTERVAL: Duration = Duration::from_millis(1);
 /// ```no_run
 /// use std::time::Duration;
 ///
-/// use portolan_translator::{Polled, Publisher};
+/// use portolan_translator::{Follower, Polled, Publisher};
 ///
 /// # async fn query_services() -> std::io::Result<Vec<String>> { Ok(Vec::new()) }
-/// # async fn start(publisher: &Publisher<Vec<String>, String>) {
-/// let database = publisher.follow("database", Polled::every(Duration::from_secs(5), query_services));
-/// database.loaded().await;
-/// # }
+/// /// Keep the result for as long as you serve. Dropping it stops the polls.
+/// async fn start(publisher: &Publisher<Vec<String>, String>) -> Follower {
+///     let source = Polled::every(Duration::from_secs(5), query_services);
+///     let follower = publisher.follow("database", source);
+///     follower.loaded().await;
+///     follower
+/// }
 /// ```
 pub struct Polled<M, F> {
     read: F,

@@ -15,7 +15,7 @@ use super::names::Names;
 use super::resolution::{RequestedName, Resolution};
 use super::step::{Step, Ticket};
 use crate::SnapshotCacheWriter;
-use crate::contain::contain;
+use crate::contain::WAKER;
 
 #[cfg(test)]
 mod tests;
@@ -391,7 +391,7 @@ impl<K: GroupKey> Store<K> {
         }
         let waker = lock(&self.resolver).take();
         if let Some(waker) = waker {
-            contain(|| waker.wake());
+            WAKER.contain(|| waker.wake());
         }
     }
 }

@@ -144,7 +144,10 @@ impl Evaluation {
         let reader = Reader::new(Rc::clone(self));
         let mut output = match catch_panic(|| self.call_function(part, &reader)) {
             Ok(output) => output,
-            Err(panic) => Err(part.error(format!("panicked: {panic}"))),
+            Err(panic) => {
+                crate::hook_log::panicked("a part", &panic);
+                Err(part.error(format!("panicked: {panic}")))
+            }
         };
         let fault = self.stack.borrow().last().and_then(|top| top.fault.clone());
         if let Some(fault) = &fault {

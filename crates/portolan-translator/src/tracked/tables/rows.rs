@@ -17,7 +17,10 @@ pub(crate) trait Value: Any + Send + Sync {
 impl<V: PartialEq + Send + Sync + 'static> Value for V {
     fn equals(&self, other: &dyn Value) -> bool {
         let other = (other as &dyn Any).downcast_ref::<V>();
-        other.is_some_and(|other| catch_panic(|| self == other) == Ok(true))
+        catch_panic(|| Some(self) == other).unwrap_or_else(|panic| {
+            crate::hook_log::panicked("the comparison of a value", &panic);
+            false
+        })
     }
 }
 
