@@ -199,7 +199,7 @@
 //! | `envoy_gate` | a gate that validates snapshots with a real Envoy (`envoy-gate` feature) |
 //! | `rest` | the REST variant of the protocol |
 //! | `replicas` | node group ownership, failover bootstraps and the balancer |
-//! | `testing` | utilities for testing a translator without a server |
+//! | `testing` | utilities for testing a translator, offline or against a real Envoy |
 //!
 //! Only the `consistency` feature is enabled by default. In the repository, see `docs/reference/features.md` for the
 //! full feature list, `docs/README.md` for the manual, and `examples/` for an example of each task.

@@ -1,5 +1,7 @@
-//! Runs a translator in a test, without a server and without a runtime. It works for plain and for
-//! [tracked](crate::tracked) translators.
+//! Tests for plain and [tracked](crate::tracked) translators.
+//!
+//! `TestEnvoy` (requires the `envoy-gate` feature) connects a real Envoy to your control plane, so that a test can send
+//! requests through it. [`Translation`] runs only the translator, and needs no Envoy, server or runtime:
 //!
 //! ```
 //! use portolan::prelude::*;
@@ -16,6 +18,9 @@
 //! # Ok::<(), BoxError>(())
 //! ```
 
+#[cfg(feature = "envoy-gate")]
+mod envoy;
+
 use std::collections::BTreeSet;
 
 use portolan_core::{GroupKey, Name, Resource, Snapshot, TypeUrl};
@@ -23,6 +28,9 @@ use portolan_files::Printer;
 use portolan_resources::TypedResource;
 use portolan_translator::{BoxError, Translator};
 use serde_json::{Map, Value, json};
+
+#[cfg(feature = "envoy-gate")]
+pub use self::envoy::{TestEnvoy, TestEnvoyError, free_address};
 
 /// Two entries of a hash map have the same order in all runs with a probability of 2⁻³¹.
 const RUNS: usize = 32;
