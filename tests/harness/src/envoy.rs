@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use portolan_types::envoy::config::core::v3::{ConfigSource, Locality};
 use portolan_types::prost_types;
 use prost::Message;
 use serde_json::Value;
-use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
+use crate::process::Process;
 use crate::{TestError, ensure, eventually, get, send};
 
 /// The name of the control plane's cluster in the bootstrap.
@@ -230,9 +230,7 @@ impl Bootstrap {
 #[derive(Debug)]
 pub struct Envoy {
     admin: SocketAddr,
-    log: PathBuf,
-    process: Child,
-    _directory: TempDir,
+    process: Process,
 }
 
 /// The resources of an Envoy, according to its admin interface.
@@ -297,40 +295,21 @@ impl Envoy {
         file_name: &str,
         content: &[u8],
     ) -> Result<Self, TestError> {
-        let directory = TempDir::with_prefix("portolan-envoy-")?;
-        let file = |name: &str| directory.path().join(name);
-        let (config, admin_file, log) = (file(file_name), file("admin"), file("log"));
-        std::fs::write(&config, content)?;
-        let process = Command::new(path)
-            .arg("-c")
-            .arg(&config)
-            .arg("--admin-address-path")
-            .arg(&admin_file)
-            .arg("--log-path")
-            .arg(&log)
-            .args(["--concurrency", &bootstrap.workers.to_string()])
-            .args(["--drain-time-s", &bootstrap.drain_seconds.to_string()])
-            .args(["--drain-strategy", "immediate", "--disable-hot-restart"])
-            .args(["--log-level", "warning"])
-            .args(bootstrap.flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()?;
+        let process = Process::spawn(path, file_name, content, |command| {
+            command
+                .args(["--concurrency", &bootstrap.workers.to_string()])
+                .args(["--drain-time-s", &bootstrap.drain_seconds.to_string()])
+                .args(bootstrap.flags)
+                // Under load, access logs would bury the warnings.
+                .stdout(Stdio::null())
+        })?;
         let admin = eventually("the admin interface", Duration::from_secs(60), || async {
-            let text = std::fs::read_to_string(&admin_file)?;
-            let address: SocketAddr = text.trim().parse()?;
+            let address = process.admin_address().ok_or("it has no port yet")?;
             get(address, "/server_info").await?;
             Ok::<_, TestError>(address)
         });
-        let admin = admin.await.map_err(|e| format!("{e}\n{}", read(&log)))?;
-        Ok(Self {
-            admin,
-            log,
-            process,
-            _directory: directory,
-        })
+        let admin = admin.await.map_err(|e| format!("{e}\n{}", process.log()))?;
+        Ok(Self { admin, process })
     }
 
     /// Its current resources.
@@ -393,18 +372,14 @@ impl Envoy {
 
     /// Kills it, and waits for its end.
     pub async fn kill(&mut self) -> Result<(), TestError> {
-        Ok(self.process.kill().await?)
+        Ok(self.process.kill()?)
     }
 
     /// Its log.
     #[must_use]
     pub fn log(&self) -> String {
-        read(&self.log)
+        self.process.log()
     }
-}
-
-fn read(path: &Path) -> String {
-    std::fs::read_to_string(path).unwrap_or_default()
 }
 
 fn names<'a>(entries: &'a Value, field: &'a str) -> impl Iterator<Item = String> + 'a {
