@@ -16,7 +16,9 @@ pub struct Gateway {
     /// The address on which each proxy accepts connections.
     pub address: SocketAddr,
     pub certificate: Certificate,
-    /// The services by name. The name is also the start of the path.
+    /// The server that publishes the keys for verifying JWTs.
+    pub issuer: SocketAddr,
+    /// The services by name. The name is also the first segment of the path.
     pub services: BTreeMap<&'static str, Service>,
 }
 
@@ -66,6 +68,7 @@ impl Gateway {
         Ok(Self {
             address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 8443)),
             certificate: Certificate::new()?,
+            issuer: SocketAddr::from((Ipv4Addr::LOCALHOST, 9100)),
             services,
         })
     }

@@ -29,10 +29,7 @@ pub fn translate(
             "services",
             [build::virtual_host("services", [DOMAIN], routes)],
         ))?
-        .add(&build::static_cluster(
-            "issuer",
-            [([127, 0, 0, 1], 9100).into()],
-        ))?;
+        .add(&build::static_cluster("issuer", [gateway.issuer]))?;
     for (name, service) in &gateway.services {
         add_cluster(*name, &service.endpoints, zone, out)?;
         if let Some((_, endpoints)) = &service.canary {
@@ -57,13 +54,15 @@ fn listener(address: SocketAddr) -> Listener {
 fn route(name: &str, service: &Service) -> Route {
     let prefix = format!("/{name}");
     let route = match service.canary {
-        None => build::prefix_route(prefix, name),
+        None => build::prefix_route(&prefix, name),
         Some((percent, _)) => {
             let stable = (name.to_owned(), 100 - percent);
-            build::weighted_route(prefix, [stable, (canary(name), percent)])
+            build::weighted_route(&prefix, [stable, (canary(name), percent)])
         }
     };
     let route = route
+        // A plain prefix would let the public `/catalog` capture `/catalog-admin`.
+        .with_path_segments(prefix)
         .with_timeout(5 * SECOND)
         .with_retries(build::retry_policy("connect-failure,refused-stream", 2))
         .with_filter_config("limit", &build::local_rate_limit(service.limit, SECOND));
