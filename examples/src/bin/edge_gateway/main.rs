@@ -8,6 +8,15 @@
 //! `translate.rs` has the whole translation. A built-in client prints the resources that it receives when the canary
 //! gets more requests, the certificate is renewed, and a service is removed. With `--envoy PATH`, an Envoy validates
 //! each configuration before it is published.
+//!
+//! `tests.rs` sends requests through a real Envoy:
+//!
+//! ```text
+//! cargo test -p portolan-examples --bin edge_gateway -- --ignored
+//! ```
+
+#[cfg(test)]
+mod tests;
 
 use std::error::Error;
 use std::path::PathBuf;
