@@ -4,8 +4,8 @@ use crate::tier::{Gate, Lane, gate};
 use crate::{
     adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
-    package, page, program, quick, scripts, settings, sizes, spelling, status, test, traffic,
-    validate_diff, version, words, workflows,
+    package, page, program, quick, scripts, settings, sizes, spelling, status, test, test_envoy,
+    traffic, validate_diff, version, words, workflows,
 };
 
 /// The gates for each change. No lane needs another one, so the workflow `ci.yml` has a job for each.
@@ -50,6 +50,7 @@ const CLIENTS: &[Gate] = &[
     gate("programs", "the programs of this lane compile", program::run),
     gate("first-contact", "the first steps of README.md and of the guide work with a real Envoy", first_contact::run),
     gate("interop", "a real Envoy obeys", interop::run),
+    gate("test-envoy", "the tests of TestEnvoy, of the testing guide and of the edge gateway pass", test_envoy::run),
     gate("traffic", "Envoy loses no requests while its configuration changes", traffic::run),
     gate("day", "the tenants of a busy gateway are independent, and its status is true", day::short),
     gate("grpc", "grpcio loses no calls while its configuration changes", grpc::python),
@@ -78,6 +79,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("fields", "files can use each field of the tested Envoy", codegen::fields),
     gate("explain", "explanations agree with Envoy for 100,000 random requests", interop::explain),
     gate("old-envoy", "the oldest tested Envoy obeys", interop::old),
+    gate("old-test-envoy", "the test-envoy gate with the oldest tested Envoy", test_envoy::old),
     gate("codegen", "generated code is up to date", codegen::check),
     gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
     gate("replicas", "replicas of `serve` judge together while etcd or one of them is killed", adapters::replicas),

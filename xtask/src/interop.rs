@@ -46,7 +46,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
 /// The programs `files` and `explain` and the other verdicts are left out, because they compare Envoy with our model of its newest
 /// version.
 pub(crate) fn old(workspace: &Workspace) -> Result<String> {
-    let envoy = install(workspace, "OLD_ENVOY_BIN", "old-envoy", OLD_ENVOY)?;
+    let envoy = old_envoy(workspace)?;
     let calls: &[Call] = &[
         ("interop", &[]),
         ("verdicts", &["--only", "built: "]),
@@ -99,6 +99,11 @@ pub(crate) fn explain(workspace: &Workspace) -> Result<String> {
 /// Installs Envoy if necessary and returns the path of its binary. `ENVOY_BIN` selects another one.
 pub(crate) fn envoy(workspace: &Workspace) -> Result<PathBuf> {
     install(workspace, "ENVOY_BIN", "envoy", ENVOY)
+}
+
+/// Like [`envoy`], for the oldest tested version. `OLD_ENVOY_BIN` selects another binary.
+pub(crate) fn old_envoy(workspace: &Workspace) -> Result<PathBuf> {
+    install(workspace, "OLD_ENVOY_BIN", "old-envoy", OLD_ENVOY)
 }
 
 /// The binary that `variable` names, or else that of `package` in the environment `name`.

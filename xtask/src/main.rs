@@ -42,6 +42,7 @@ mod sizes;
 mod spelling;
 mod status;
 mod test;
+mod test_envoy;
 mod tier;
 mod tools;
 mod traffic;

@@ -1,0 +1,40 @@
+//! Gates: the tests that use `TestEnvoy`. They are marked `#[ignore]`, so that a plain `cargo test` needs no Envoy.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::interop;
+use crate::workspace::{Workspace, succeed};
+
+const TARGETS: [&str; 3] = [
+    "--test=test_envoy",
+    "--example=testing_guide",
+    "--bin=edge_gateway",
+];
+
+pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    run_with(workspace, &interop::envoy(workspace)?)
+}
+
+pub(crate) fn old(workspace: &Workspace) -> Result<String> {
+    run_with(workspace, &interop::old_envoy(workspace)?)
+}
+
+fn run_with(workspace: &Workspace, envoy: &Path) -> Result<String> {
+    // `--workspace` selects the same features as the other gates, so that their build is reused.
+    let mut cargo = workspace.cargo(["test", "--workspace", "--no-fail-fast"]);
+    // Some tests only wait for a timeout, so there are more threads than a small machine has cores.
+    cargo
+        .args(TARGETS)
+        .args(["--", "--include-ignored", "--test-threads=6"]);
+    // Cargo runs each test in its package's directory.
+    let has_directory = envoy.components().count() > 1;
+    if has_directory {
+        cargo.env("ENVOY_BIN", std::path::absolute(envoy)?);
+    } else {
+        cargo.env("ENVOY_BIN", envoy);
+    }
+    succeed(&mut cargo)?;
+    Ok(format!("{} suites", TARGETS.len()))
+}
