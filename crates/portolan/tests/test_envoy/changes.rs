@@ -90,6 +90,7 @@ async fn applied_does_not_wait_for_the_drain_time_of_a_tcp_move() -> TestResult 
     Ok(())
 }
 
+/// Envoy 1.36 merges these updates, and 1.40 does not.
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_drained_endpoint_gets_no_request_despite_the_merge_window() -> TestResult {

@@ -7,8 +7,8 @@
 //! 3. That changes a priority without adding or removing a host. Envoy withholds such updates from its workers for up
 //!    to the cluster's `update_merge_window`, so requests still avoid the host.
 //!
-//! Step 3 also delays new weights, metadata and health statuses. The admin interface does not show a withheld update,
-//! so we wait out the window whenever there may be one.
+//! Depending on Envoy's version, step 3 also delays new weights, metadata and health statuses. The admin interface does
+//! not show a withheld update, so we wait out the window whenever there may be one.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -158,7 +158,7 @@ impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
     /// It returns when Envoy has ACKed the model, warmed its listeners and clusters, and health-checked new endpoints
     /// once. It ends the delays of safe transitions for this Envoy, so requests that run meanwhile can fail.
     ///
-    /// Envoy batches changes to the health, weight or metadata of endpoints. If an assignment may have caused one, the
+    /// Envoy can batch changes to the health, weight or metadata of endpoints. If an assignment may have caused one, the
     /// wait includes the cluster's `update_merge_window`, which is one second by default.
     ///
     /// # Errors
