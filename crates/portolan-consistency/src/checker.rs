@@ -228,6 +228,7 @@ impl Checker {
                     path: violation.path().to_owned(),
                     says: violation.says().to_owned(),
                     remedy: violation.remedy(),
+                    is_duplicate_claim: violation.is_duplicate_claim,
                     policy,
                 });
             }
@@ -285,6 +286,7 @@ impl Checker {
                 path: reference.path().to_owned(),
                 says: format!("there is no such {}", short(reference.target())),
                 remedy: None,
+                is_duplicate_claim: false,
                 policy,
             });
         }
@@ -551,6 +553,7 @@ impl Checker {
                 path: path.to_owned(),
                 says: says.to_owned(),
                 remedy: None,
+                is_duplicate_claim: false,
                 policy,
             });
         }

@@ -258,6 +258,7 @@ impl Claimant {
             path: self.path.clone(),
             says,
             remedy: Some("remove the domain from one of the virtual hosts"),
+            is_duplicate_claim: false,
             policy: Policy::Warn,
         }
     }

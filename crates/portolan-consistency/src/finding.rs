@@ -19,6 +19,7 @@ pub struct Finding {
     pub(crate) path: String,
     pub(crate) says: String,
     pub(crate) remedy: Option<&'static str>,
+    pub(crate) is_duplicate_claim: bool,
     pub(crate) policy: Policy,
 }
 
@@ -233,6 +234,34 @@ impl Finding {
         (self.key.nth == FindingKey::SHARED_DOMAIN).then_some(self.value())
     }
 
+    /// Whether a virtual host of a route configuration repeats a domain, or a filter chain of a listener repeats a match. The finding
+    /// is at the later claimant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_duplicate_claim(&self) -> bool {
+        self.is_duplicate_claim
+    }
+
+    /// The `Display` output after the first step of the path, for a caller that has its own name for this step.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn text_after_first_step(&self) -> String {
+        let mut text = String::new();
+        self.write_from_step(1, &mut text)
+            .expect("writing to a String cannot fail");
+        text
+    }
+
+    fn write_from_step(&self, first: usize, out: &mut impl fmt::Write) -> fmt::Result {
+        for step in steps(&self.path).skip(first) {
+            write!(out, " › {step}")?;
+        }
+        if !self.value().is_empty() {
+            write!(out, " {:?}", self.value())?;
+        }
+        write!(out, ": {}", self.says)
+    }
+
     /// The policy that applies to this finding.
     #[must_use]
     pub fn policy(&self) -> Policy {
@@ -248,23 +277,12 @@ impl Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let FindingKey {
-            type_url,
-            name,
-            value,
-            ..
-        } = &self.key;
+        let FindingKey { type_url, name, .. } = &self.key;
         f.write_str(short(type_url))?;
         if !name.is_empty() {
             write!(f, " {name:?}")?;
         }
-        for step in steps(&self.path) {
-            write!(f, " › {step}")?;
-        }
-        if !value.is_empty() {
-            write!(f, " {value:?}")?;
-        }
-        write!(f, ": {}", self.says)
+        self.write_from_step(0, f)
     }
 }
 

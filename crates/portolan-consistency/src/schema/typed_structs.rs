@@ -88,6 +88,7 @@ fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violat
         policy,
         is_warning: !is_error(problem),
         is_lack: false,
+        is_duplicate_claim: false,
     })
 }
 

@@ -20,6 +20,8 @@ pub struct Violation {
     pub(super) is_warning: bool,
     /// Whether a further field, which a newer Envoy can have, can resolve it.
     pub(super) is_lack: bool,
+    /// See [`Finding::is_duplicate_claim`](crate::Finding::is_duplicate_claim).
+    pub(crate) is_duplicate_claim: bool,
 }
 
 impl Violation {

@@ -442,6 +442,7 @@ impl Walk<'_> {
             violation.remedy = Some(problem.remedy);
             violation.is_warning = problem.is_warning;
             violation.is_lack = problem.is_lack;
+            violation.is_duplicate_claim = problem.is_duplicate_claim;
             self.warnings = self
                 .warnings
                 .map(|count| count + usize::from(problem.is_warning));
@@ -472,6 +473,7 @@ impl Walk<'_> {
                 policy,
                 is_warning: false,
                 is_lack: rule == Rule::OneofRequired,
+                is_duplicate_claim: false,
             });
         }
     }

@@ -11,7 +11,7 @@ use portolan_core::{GroupKey, References, Snapshot};
 use self::advisory_log::{AdvisoryLog, Noted};
 use crate::past_denial::Selection;
 use crate::status::first_reasons;
-use crate::tracked::Objection;
+use crate::tracked::{DeniedField, Objection};
 use crate::{GateError, Proposal, PublishReport};
 
 /// The findings in a snapshot, if it was checked.
@@ -167,7 +167,11 @@ pub(crate) fn denied_resources(error: &GateError) -> Vec<Objection> {
     let findings = reports.flat_map(|inconsistent| denied(&inconsistent.0));
     let describe = |f: &Finding| Objection {
         resource: (f.type_url().clone(), f.name().clone()),
-        path: f.path().to_owned(),
+        field: Some(DeniedField {
+            path: f.path().to_owned(),
+            text_in_member: f.text_after_first_step(),
+            is_duplicate_claim: f.is_duplicate_claim(),
+        }),
         text: f.to_string(),
         missing: (f.target().filter(|_| f.kind() == FindingKind::Missing))
             .map(|url| (url.clone(), f.value().into())),

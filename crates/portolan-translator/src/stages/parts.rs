@@ -106,7 +106,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                 if (verdict.repairs.iter())
                     .any(|repair| repair.type_url == *url && repair.name == *name)
                 {
-                    finding.path.clear();
+                    finding.field = None;
                 }
             }
             if !assembly.deny(findings, base.previous, &next, references) {
@@ -122,7 +122,7 @@ fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<Objection>
     let all = proposal.upserts().filter_map(malformed::malformed);
     all.map(|found| Objection {
         resource: (found.type_url().clone(), found.name().clone()),
-        path: String::new(),
+        field: None,
         text: found.to_string(),
         missing: None,
         shared_domain: None,

@@ -66,6 +66,8 @@ use portolan_core::{Name, Resource, TypeUrl};
 
 pub(crate) use self::assembly::Assembly;
 pub(crate) use self::groups::Groups;
+#[cfg(feature = "consistency")]
+pub(crate) use self::isolation::denials::DeniedField;
 pub(crate) use self::isolation::denials::Objection;
 pub(crate) use self::isolation::inherited::Keep;
 pub use self::part::{Part, PartError};

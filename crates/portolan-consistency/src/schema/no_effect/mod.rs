@@ -231,6 +231,7 @@ fn report(
             path,
             says: fault.says,
             remedy: Some(fault.remedy),
+            is_duplicate_claim: false,
             policy: checks.policy(kind),
         });
     }

@@ -60,7 +60,7 @@ pub(super) fn overlaps<'a>(chains: impl Iterator<Item = Body<'a>>, reporter: &mu
             _ => continue,
         };
         let path = format!("filter_chains[{at}].filter_chain_match");
-        reporter.envoy(
+        reporter.duplicate_claim(
             path,
             says,
             "make the criteria of the filter chains different",

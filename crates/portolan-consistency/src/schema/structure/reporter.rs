@@ -1,3 +1,5 @@
+use portolan_core::well_known::VIRTUAL_HOST;
+
 use crate::schema::location::Location;
 use crate::schema::{RegexLimit, Rule};
 
@@ -28,6 +30,8 @@ pub(in crate::schema) struct Problem {
     pub(in crate::schema) is_warning: bool,
     /// Whether a further field, which a newer Envoy can have, can resolve the problem.
     pub(in crate::schema) is_lack: bool,
+    /// See [`Finding::is_duplicate_claim`](crate::Finding::is_duplicate_claim).
+    pub(in crate::schema) is_duplicate_claim: bool,
 }
 
 impl Reporter<'_> {
@@ -55,6 +59,22 @@ impl Reporter<'_> {
             remedy,
             is_warning: false,
             is_lack: true,
+            is_duplicate_claim: false,
+        });
+    }
+
+    /// As [`envoy`](Self::envoy), for a virtual host or filter chain of the message that repeats a domain or a match.
+    pub(super) fn duplicate_claim(&mut self, path: String, says: String, remedy: &'static str) {
+        // Inline routes are part of one filter chain, and a host from VHDS has no members.
+        let is_between_members = self.is_resource && self.message != VIRTUAL_HOST.message_name();
+        (self.report)(Problem {
+            rule: Rule::Structure,
+            path,
+            says,
+            remedy,
+            is_warning: false,
+            is_lack: false,
+            is_duplicate_claim: is_between_members,
         });
     }
 
@@ -67,6 +87,7 @@ impl Reporter<'_> {
             remedy,
             is_warning: true,
             is_lack: false,
+            is_duplicate_claim: false,
         });
     }
 
@@ -88,6 +109,7 @@ impl Reporter<'_> {
             remedy,
             is_warning: false,
             is_lack: false,
+            is_duplicate_claim: false,
         });
     }
 }

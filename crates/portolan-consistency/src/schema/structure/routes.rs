@@ -161,7 +161,7 @@ fn domains<'a>(
             };
             if let Some(first) = known.insert(lowercase, name) {
                 let says = format!("{domain:?} is already a domain of virtual host {first:?}");
-                reporter.envoy(
+                reporter.duplicate_claim(
                     path(nth, at),
                     says,
                     "remove the domain from one of the virtual hosts",

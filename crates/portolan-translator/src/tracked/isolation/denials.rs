@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use portolan_core::well_known::{LISTENER, ROUTE, SECRET};
+use portolan_core::well_known::{LISTENER, SECRET};
 use portolan_core::{Resource, Snapshot};
 use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
@@ -94,13 +94,27 @@ impl Denials {
 /// A finding that denies a snapshot.
 pub(crate) struct Objection {
     pub(crate) resource: Key,
-    /// The path to the field. Empty for the whole resource.
-    pub(crate) path: String,
+    /// `None` denies the whole resource.
+    pub(crate) field: Option<DeniedField>,
     pub(crate) text: String,
     /// The resource that the field refers to, if it is missing.
     pub(crate) missing: Option<Key>,
     /// The domain that a virtual host in another resource has too. The checks put such a finding at the newcomer.
     pub(crate) shared_domain: Option<String>,
+}
+
+/// The field at which the checks report a finding.
+#[cfg_attr(
+    not(feature = "consistency"),
+    allow(dead_code, reason = "only the checks deny single fields")
+)]
+pub(crate) struct DeniedField {
+    /// The argument for [`Piece::at`].
+    pub(crate) path: String,
+    /// The text of the finding after the virtual host or filter chain, if the field is in one.
+    pub(crate) text_in_member: String,
+    /// Whether two virtual hosts have one domain, or two filter chains one match.
+    pub(crate) is_duplicate_claim: bool,
 }
 
 impl Objection {
@@ -111,14 +125,21 @@ impl Objection {
         change: &Pieces<'_>,
         from_nothing: &Pieces<'_>,
     ) -> Vec<(Piece, String)> {
-        let piece = Piece::at(resource, &self.path);
+        let piece = match &self.field {
+            Some(field) => Piece::at(resource, &field.path),
+            None => Piece::of(resource),
+        };
         if let Some(domain) = &self.shared_domain {
             let text = taken_domain(&piece, domain);
             return vec![(piece, text)];
         }
         let mut denied = Vec::new();
         // The finding is at the later one of two claimants, which may be the one that had the domain before.
-        if self.is_duplicate() {
+        if self
+            .field
+            .as_ref()
+            .is_some_and(|field| field.is_duplicate_claim)
+        {
             denied = new_claimants(&piece, change);
         }
         if denied.is_empty() {
@@ -141,21 +162,10 @@ impl Objection {
         denied
     }
 
-    /// Whether two virtual hosts have one domain, or two filter chains one match.
-    fn is_duplicate(&self) -> bool {
-        let Some((_, field)) = self.path.split_once("].") else {
-            return false;
-        };
-        let (url, _) = &self.resource;
-        (*url == ROUTE && field.starts_with("domains["))
-            || (*url == LISTENER && field == "filter_chain_match")
-    }
-
     /// The text with the name of the piece instead of its position, which depends on the other tenants.
     fn text_for(&self, piece: &Piece) -> String {
-        let position = self.path.split('.').next().unwrap_or_default();
-        match self.text.split_once(position) {
-            Some((_, rest)) if piece.member.is_some() => format!("{piece}{rest}"),
+        match &self.field {
+            Some(field) if piece.member.is_some() => format!("{piece}{}", field.text_in_member),
             _ => self.text.clone(),
         }
     }
