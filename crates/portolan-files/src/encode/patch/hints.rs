@@ -1,6 +1,6 @@
 //! The remedies for slips that only a patch has, because its author does not see the message that a builder returned.
 
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{FieldDescriptor, MessageDescriptor};
 
 use super::any::{type_name, type_url};
 use super::present::Present;
@@ -27,16 +27,26 @@ impl Encoder<'_> {
         &self,
         message: &MessageDescriptor,
         present: &Present<'_>,
+        object: &Node<'_>,
         key: &str,
     ) -> Option<String> {
         let is_outermost = self.enclosing.is_empty();
+        // The first unknown key of a pasted filter is usually `name`, whose own hint would mislead.
+        let has_outer_level = is_outermost
+            && message.package_name().starts_with("envoy.extensions.")
+            && object
+                .fields()
+                .iter()
+                .any(|entry| entry.key == "typed_config" || entry.key == "typedConfig")
+            && field_named(message, "typed_config").is_none();
+        if has_outer_level {
+            return Some(format!(
+                "{} has no field \"typed_config\"; leave that level out, because this message is its content",
+                message.full_name()
+            ));
+        }
         let remedy = if let Some(field) = self.any_with_field(message, present, key) {
             format!("it belongs in {field:?}")
-        } else if is_outermost
-            && key == "typed_config"
-            && message.package_name().starts_with("envoy.extensions.")
-        {
-            "leave that level out, because this message is its content".to_owned()
         } else if is_outermost
             && AROUND_MANAGER.contains(&message.full_name())
             && field_named(&Schema::known(MANAGER), key).is_some()
@@ -101,4 +111,26 @@ pub(super) fn missing_type(node: &Node<'_>) -> String {
         reason += "; write only the content of \"typed_config\" here";
     }
     reason
+}
+
+/// The reason for a field whose oneof already has `member`, with content.
+pub(super) fn excluded_member(field: &FieldDescriptor, member: &FieldDescriptor) -> String {
+    const INLINE: &str = "validation_context";
+    const SDS: &str = "validation_context_sds_secret_config";
+    const COMBINED: &str = "combined_validation_context";
+
+    let name = member.name();
+    // Clearing one of these members removes the CA, and Envoy then accepts any peer.
+    let remedy = match (field.name(), name) {
+        (INLINE, COMBINED) => {
+            "to keep the CA, patch combined_validation_context.default_validation_context"
+        }
+        (SDS, COMBINED) => "patch this field inside combined_validation_context",
+        (INLINE | COMBINED, SDS) | (SDS | COMBINED, INLINE) => {
+            "to keep the CA, write combined_validation_context with both default_validation_context and \
+             validation_context_sds_secret_config, and set the excluded field to null"
+        }
+        _ => "to replace that field, also set it to null",
+    };
+    format!("excludes {name}, whose content would be lost; {remedy}")
 }

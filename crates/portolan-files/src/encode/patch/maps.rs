@@ -57,7 +57,7 @@ impl Encoder<'_> {
             let key = Key::of(&encoded);
             let before = pairs.remove(&key).unwrap_or_default();
             if entry.node.is_null() {
-                self.deny_blank(&entry.node, entry.at);
+                self.deny_blank_field(&value_field, entry);
             } else {
                 self.patch_map_value(&value_field, label, &before, &entry.node, &mut encoded);
                 pairs.insert(key, Cow::Owned(encoded));

@@ -91,7 +91,7 @@ impl Encoder<'_> {
             self.enclosing.push(field.clone());
             let mut encoded = Vec::new();
             if entry.node.is_null() {
-                self.deny_blank(&entry.node, entry.at);
+                self.deny_blank_field(field, entry);
             } else {
                 self.deny_newer_field(field, entry.at);
                 self.replace_other_members(field, entry.at, present, &all, &mut changes);
@@ -118,7 +118,7 @@ impl Encoder<'_> {
         let mut all: Vec<Named<'n, 't>> = Vec::new();
         for entry in entries.iter().filter(|entry| entry.key != "@type") {
             let Some(field) = field_named(message, &entry.key) else {
-                if let Some(reason) = self.wrong_receiver(message, present, &entry.key) {
+                if let Some(reason) = self.wrong_receiver(message, present, object, &entry.key) {
                     self.problems.error(entry.at, reason);
                 } else {
                     self.field_of(message, object, entry);
@@ -187,11 +187,8 @@ impl Encoder<'_> {
                 continue;
             }
             if !is_single_value(&member.kind()) && !present.message(number).is_empty() {
-                let name = member.name();
-                let reason = format!(
-                    "excludes {name}, whose content would be lost; to replace that field, also set it to null"
-                );
-                self.problems.error(at, reason);
+                self.problems
+                    .error(at, hints::excluded_member(field, &member));
             }
             changes.push(Change::new(&member, Vec::new()));
         }
@@ -226,8 +223,18 @@ impl Encoder<'_> {
     /// A value that was forgotten or wrongly indented must not clear a field.
     pub(super) fn deny_blank(&mut self, node: &Node<'_>, at: Position) {
         if matches!(node.value, Value::Blank) {
-            let reason = "has no value; write `null` to clear it, or `{}` for an empty message";
+            let reason = "has no value; write one, or `null` to clear it";
             self.problems.error(at, reason.to_owned());
+        }
+    }
+
+    /// Proposes `{}` only for a message. For a duration or a wrapper, `{}` would mean zero or false.
+    fn deny_blank_field(&mut self, field: &FieldDescriptor, entry: &Entry<'_>) {
+        if field.is_list() || is_single_value(&field.kind()) {
+            self.deny_blank(&entry.node, entry.at);
+        } else if matches!(entry.node.value, Value::Blank) {
+            let reason = "has no value; write `null` to clear it, or `{}` for an empty message";
+            self.problems.error(entry.at, reason.to_owned());
         }
     }
 

@@ -84,6 +84,48 @@ fn a_patch_for_another_receiver_names_the_right_one() {
 }
 
 #[test]
+fn a_pasted_filter_gets_the_hint_about_its_level_whichever_key_is_first() {
+    for yaml in [
+        "name: a\ntyped_config: {}",
+        "disabled: true\ntypedConfig: {}",
+    ] {
+        assert_error(
+            build::http_connection_manager("routes").with_yaml(yaml),
+            &["leave that level out"],
+        );
+    }
+}
+
+#[test]
+fn only_a_blank_message_gets_the_proposal_of_braces() {
+    assert_error(cluster().with_yaml("outlier_detection:"), &["`{}`"]);
+    for yaml in [
+        "connect_timeout:",
+        "max_requests_per_connection:",
+        "name:",
+        "health_checks:",
+    ] {
+        assert_error(cluster().with_yaml(yaml), &["write one, or `null`"]);
+    }
+}
+
+#[test]
+fn the_hint_for_a_second_validation_context_keeps_the_ca() {
+    let tls = || build::upstream_tls("web.example", "roots");
+    let depth = "common_tls_context: { validation_context: { max_verify_depth: 3 } }";
+    assert_error(
+        tls().with_yaml(depth),
+        &["write combined_validation_context"],
+    );
+    let as_hinted = "common_tls_context: { validation_context_sds_secret_config: null, combined_validation_context: {
+        default_validation_context: {}, validation_context_sds_secret_config: { name: roots } } }";
+    assert_error(
+        tls().with_yaml(as_hinted).unwrap().with_yaml(depth),
+        &["patch combined_validation_context.default_validation_context"],
+    );
+}
+
+#[test]
 fn a_slip_in_the_form_gets_its_remedy() {
     for (yaml, remedy) in [
         ("@type: a", "put the text in quotes"),
