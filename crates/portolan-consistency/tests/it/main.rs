@@ -3,6 +3,7 @@
 mod again;
 mod declared;
 mod domains;
+mod jwks_urls;
 mod kinds;
 mod no_effect;
 mod references;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::body::{Body, Field};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
+use super::urls;
 use super::values::inline;
 
 pub(super) const PROVIDERS: Field = Field("providers", 1);
@@ -91,12 +92,9 @@ pub(super) fn provider(provider: Body<'_>, reporter: &mut Reporter<'_>) {
     let remote = provider
         .message(REMOTE_JWKS)
         .and_then(|jwks| jwks.message(HTTP_URI));
-    if remote.is_some_and(|remote| remote.has(URI) && !remote.text(URI).contains("://")) {
-        let remedy = "start it with https://";
-        reporter.envoy(
-            "remote_jwks.http_uri.uri",
-            "must be an absolute URL",
-            remedy,
-        );
+    if let Some(remote) = remote.filter(|remote| remote.has(URI))
+        && let Some((says, remedy)) = urls::fault(remote.text(URI))
+    {
+        reporter.envoy("remote_jwks.http_uri.uri", says, remedy);
     }
 }

@@ -29,6 +29,7 @@ mod templates;
 mod tests;
 mod tls;
 mod unused;
+mod urls;
 mod values;
 
 pub(super) use self::body::{Body, Field};
