@@ -4,9 +4,11 @@ use portolan_core::internal::protobuf;
 
 use super::fault::{Fault, similar};
 use super::fields::{
-    chain, chain_match, common_tls, jwt, listener, listener_filter, listener_v1, local_limit,
-    percent, route_retries, runtime_percent, server_tls, service_retries, validation,
+    chain, chain_match, client_tls, cluster, common_tls, jwt, listener, listener_filter,
+    listener_v1, local_limit, percent, route_retries, runtime_percent, server_tls, service_retries,
+    validation,
 };
+use super::superseded;
 use crate::schema::structure::{Body, Field};
 
 /// The words of `RetryStateImpl::parseRetryOn` and `parseRetryGrpcOn` in Envoy, which both read `retry_on`.
@@ -47,6 +49,8 @@ pub(super) fn faults(message: &str, body: Body<'_>) -> Vec<(String, Fault)> {
     match message {
         local_limit::TYPE => Vec::from_iter(limit_that_is_off(body)),
         server_tls::TYPE => Vec::from_iter(unverified_clients(body)),
+        client_tls::TYPE => Vec::from_iter(superseded::peer_names(body)),
+        cluster::TYPE => superseded::protocol_options(body),
         jwt::TYPE => Vec::from_iter(unused_providers(body)),
         listener::TYPE => {
             let mut faults = chains_without_inspector(body);

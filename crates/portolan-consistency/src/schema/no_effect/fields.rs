@@ -58,7 +58,10 @@ messages! {
 
     transport_socket "envoy.config.core.v3.TransportSocket" { NAME "name" 1, CONFIG "typed_config" 3 }
     proxy_socket "envoy.extensions.transport_sockets.http_11_proxy.v3.Http11ProxyUpstreamTransport" { INNER "transport_socket" 1 }
-    client_tls "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext" { COMMON "common_tls_context" 1 }
+    client_tls "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext" {
+        COMMON "common_tls_context" 1, SNI "sni" 2, HOST_AS_SNI "auto_host_sni" 6, VERIFIES_SNI "auto_sni_san_validation" 7
+    }
+    peer_name "envoy.extensions.transport_sockets.tls.v3.SubjectAltNameMatcher" { KIND "san_type" 1, TEXT "matcher" 2 }
     server_tls "envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext" {
         COMMON "common_tls_context" 1, REQUIRES_CERTIFICATE "require_client_certificate" 2, REQUIRES_SNI "require_sni" 3,
         STAPLING "ocsp_staple_policy" 8
@@ -149,7 +152,8 @@ messages! {
         LB_POLICY "lb_policy" 6, HTTP1 "http_protocol_options" 13, HTTP2 "http2_protocol_options" 14, SELECTION "protocol_selection" 26,
         OPTIONS "typed_extension_protocol_options" 36, CUSTOM_TYPE "cluster_type" 38, BALANCERS "load_balancing_policy" 41,
         POOL "upstream_config" 48, DISCOVERY "type" 2, EDS "eds_cluster_config" 3, OUTLIERS "outlier_detection" 19,
-        RING "ring_hash_lb_config" 23, SOCKET "transport_socket" 24, LOAD_REPORTS "lrs_server" 42, SOCKET_MATCHES "transport_socket_matches" 43
+        RING "ring_hash_lb_config" 23, SOCKET "transport_socket" 24, LOAD_REPORTS "lrs_server" 42, SOCKET_MATCHES "transport_socket_matches" 43,
+        COMMON_HTTP "common_http_protocol_options" 29, UPSTREAM_HTTP "upstream_http_protocol_options" 46
     }
     eds "envoy.config.cluster.v3.Cluster.EdsClusterConfig" { SOURCE "eds_config" 1 }
     outliers "envoy.config.cluster.v3.OutlierDetection" {
@@ -166,9 +170,12 @@ messages! {
     balancers "envoy.config.cluster.v3.LoadBalancingPolicy" { POLICIES "policies" 1 }
     balancer "envoy.config.cluster.v3.LoadBalancingPolicy.Policy" { EXTENSION "typed_extension_config" 4 }
     protocol "envoy.extensions.upstreams.http.v3.HttpProtocolOptions" {
-        EXPLICIT "explicit_http_config" 3, DOWNSTREAM "use_downstream_protocol_config" 4
+        EXPLICIT "explicit_http_config" 3, DOWNSTREAM "use_downstream_protocol_config" 4, AUTO "auto_config" 5,
+        COMMON_HTTP "common_http_protocol_options" 1, UPSTREAM_HTTP "upstream_http_protocol_options" 2
     }
-    explicit "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.ExplicitHttpConfig" { HTTP1 "http_protocol_options" 1 }
+    explicit "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.ExplicitHttpConfig" {
+        HTTP1 "http_protocol_options" 1, HTTP2 "http2_protocol_options" 2
+    }
     downstream "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.UseDownstreamHttpConfig" {
         HTTP1 "http_protocol_options" 1, HTTP3 "http3_protocol_options" 3
     }

@@ -26,6 +26,7 @@ mod partners;
 mod read;
 mod route_settings;
 mod summary;
+mod superseded;
 mod targets;
 mod value_tests;
 

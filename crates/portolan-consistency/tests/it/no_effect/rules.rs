@@ -305,3 +305,62 @@ fn an_api_listener_reaches_only_the_best_virtual_host_for_its_name() {
         assert_silent(with(pair[1], pair[0]));
     }
 }
+
+#[test]
+fn verifying_the_sni_disables_other_permitted_names() {
+    const VERIFIED: &str = r#"sni: "web.test" auto_sni_san_validation: true"#;
+    let with = |fields: &str, common: &str| {
+        let tls = format!(
+            "[@ext.transport_sockets.tls.v3.UpstreamTlsContext] {{ {fields} common_tls_context {{ {common} }} }}"
+        );
+        [web(&format!("transport_socket {}", named("tls", &tls)))]
+    };
+    let typed = |kind: &str, name: &str| {
+        format!(
+            "match_typed_subject_alt_names {{ san_type: {kind} matcher {{ exact: {name:?} }} }}"
+        )
+    };
+    let inline = |names: &str| format!("validation_context {{ {names} }}");
+    let repeated = typed("DNS", "web.test");
+    let other = typed("DNS", "pay.test");
+    for common in [
+        inline(&typed("URI", "web.test")),
+        inline(&format!("{repeated} {other}")),
+        inline(r#"match_subject_alt_names { suffix: ".test" }"#),
+        format!("combined_validation_context {{ default_validation_context {{ {other} }} }}"),
+    ] {
+        assert_found(
+            with(VERIFIED, &common),
+            "alt_names: auto_sni_san_validation",
+        );
+        assert_silent(with(r#"sni: "web.test""#, &common));
+    }
+    for names in [
+        "",
+        &repeated,
+        &format!("{other} custom_validator_config {{}}"),
+    ] {
+        assert_silent(with(VERIFIED, &inline(names)));
+    }
+}
+
+#[test]
+fn typed_http_options_disable_the_older_ones() {
+    const COMMON: &str = "common_http_protocol_options { idle_timeout { seconds: 1 } }";
+    const IGNORED: &str = "protocol_options: Envoy ignores";
+    let with = |older: &str, typed: &str| [web(&format!("{older} {}", protocol(typed)))];
+    for older in [
+        COMMON,
+        "upstream_http_protocol_options { auto_sni: true }",
+        "http_protocol_options { enable_trailers: true }",
+        "http2_protocol_options { allow_connect: true }",
+    ] {
+        assert_found(with(older, HTTP2), IGNORED);
+        assert_silent([web(older)]);
+    }
+    let http1 = "explicit_http_config { http_protocol_options {} }";
+    assert_found(with("http2_protocol_options {}", http1), IGNORED);
+    assert_silent(with("http2_protocol_options {}", HTTP2));
+    assert_silent(with(COMMON, &format!("{COMMON} {HTTP2}")));
+    assert_silent(with("max_requests_per_connection { value: 1 }", HTTP2));
+}
