@@ -13,6 +13,18 @@ pub(crate) struct EntryChange {
 }
 
 impl EntryChange {
+    /// Lets the checks judge a resource again.
+    #[cfg(feature = "schema")]
+    pub(crate) fn unchanged(resource: &Resource) -> Self {
+        Self {
+            type_url: resource.type_url().clone(),
+            name: resource.name().clone(),
+            old: Some(resource.clone()),
+            new: Some(resource.clone()),
+            is_added_or_removed: false,
+        }
+    }
+
     /// The old and the new resource, as far as they exist.
     pub(crate) fn sides(&self) -> impl Iterator<Item = &Resource> {
         [&self.old, &self.new].into_iter().flatten()

@@ -1,3 +1,6 @@
+#[cfg(feature = "schema")]
+mod fields;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -6,15 +9,18 @@ use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Name, Reference, Resource, Snapshot, Strength, TypeUrl};
 use portolan_references::inner_name;
 
+use crate::audience::Audience;
 use crate::change::{EntryChange, changes, cover_same_types};
 use crate::cycles::{Cycles, cycle_of, members, shortest_cycle};
 use crate::domains::{Baseline, DomainIndex};
 use crate::finding::{FindingKey, short};
+#[cfg(feature = "schema")]
+use crate::grpc_only::GrpcOnly;
 use crate::links::{expects_referrers, identified_by, is_missing, is_no_service_name};
 use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
-use crate::schema::{Rule, no_effect::NoEffectSearch};
+use crate::schema::no_effect::NoEffectSearch;
 use crate::soundness::{adds_soundly, is_worth_a_proof, keeps_soundness, proves_sound};
 #[cfg(feature = "schema")]
 use crate::struct_references::StructReferences;
@@ -39,6 +45,8 @@ pub struct Checker {
     struct_references: StructReferences,
     #[cfg(feature = "schema")]
     no_effect: NoEffectSearch,
+    #[cfg(feature = "schema")]
+    grpc_only: GrpcOnly,
     store: Store,
 }
 
@@ -58,6 +66,8 @@ impl Checker {
             struct_references: StructReferences::default(),
             #[cfg(feature = "schema")]
             no_effect: NoEffectSearch::default(),
+            #[cfg(feature = "schema")]
+            grpc_only: GrpcOnly::default(),
             store: Store::default(),
         }
     }
@@ -85,6 +95,8 @@ impl Checker {
             *self = Self::new(Arc::clone(&self.checks));
         }
         let changes = changes(self.previous.as_ref(), next);
+        #[cfg(feature = "schema")]
+        let changes = self.grpc_only.update(changes, next, &self.checks);
         for change in &changes {
             self.store.forget(&change.type_url, &change.name);
         }
@@ -186,55 +198,6 @@ impl Checker {
         }
     }
 
-    /// Validates the fields of a resource.
-    #[cfg(feature = "schema")]
-    fn check_fields(&mut self, resource: &Resource) {
-        let Some((validator, number)) = &self.checks.schema else {
-            return;
-        };
-        if !resource.is_resource() || resource.is_valid_for(*number) {
-            return;
-        }
-        let violations = validator.of_resource(resource, *number);
-        // Each group must read these references, so the resource does not count as done.
-        let reader = &*self.checks.references;
-        let has_struct_references = self.struct_references.add(resource, reader);
-        if violations.is_empty() && !has_struct_references {
-            resource.set_valid_for(*number);
-        }
-        for (nth, violation) in violations.into_iter().enumerate() {
-            let (kind, severity) = match violation.rule() {
-                _ if violation.is_warning() => (FindingKind::Structure, Severity::Warning),
-                Rule::Structure => (FindingKind::Structure, Severity::Error),
-                Rule::GrpcStructure => (FindingKind::Structure, Severity::Warning),
-                _ => (FindingKind::Schema, Severity::Error),
-            };
-            let policy = violation
-                .policy()
-                .unwrap_or_else(|| self.checks.policy_of(kind, severity));
-            // The proxies may accept the resource, so no policy denies it.
-            let policy = match policy {
-                Policy::Deny if violation.is_warning() => Policy::Warn,
-                policy => policy,
-            };
-            if policy != Policy::Ignore && !self.checks.ignores_field(kind, violation.path()) {
-                let key = FindingKey {
-                    nth,
-                    ..key(resource, kind, "")
-                };
-                self.store.put(Finding {
-                    key,
-                    severity,
-                    path: violation.path().to_owned(),
-                    says: violation.says().to_owned(),
-                    remedy: violation.remedy(),
-                    is_duplicate_claim: violation.is_duplicate_claim,
-                    policy,
-                });
-            }
-        }
-    }
-
     #[cfg(feature = "schema")]
     fn forget_struct_references(&mut self, changes: &[EntryChange]) -> Vec<Reference> {
         let mut former = Vec::new();
@@ -314,6 +277,14 @@ impl Checker {
         if !is_missing(name, reference, next, &self.checks) {
             return self.store.remove(&key);
         }
+        #[cfg(feature = "schema")]
+        let Some(reference) = next
+            .set(type_url)
+            .and_then(|set| set.get(name))
+            .and_then(|referrer| self.grpc_only.as_read(referrer, reference, &self.checks))
+        else {
+            return self.store.remove(&key);
+        };
         let severity = match reference.strength() {
             Strength::Soft => Severity::Warning,
             _ => Severity::Error,
@@ -392,8 +363,6 @@ impl Checker {
 
     fn check_addresses(&mut self, changes: &[EntryChange]) {
         let mut touched = BTreeSet::new();
-        let bound_addresses =
-            |listener: &Resource| portolan_references::bound_addresses(&listener.body());
         for change in changes.iter().filter(|change| change.type_url == LISTENER) {
             for address in change.old.iter().flat_map(bound_addresses) {
                 if let Some(listeners) = self.listeners.get_mut(&address) {
@@ -580,6 +549,14 @@ fn missing_key(type_url: &TypeUrl, name: &Name, reference: &Reference) -> Findin
         target: Some(reference.target().clone()),
         nth: 0,
     }
+}
+
+/// An API listener binds nothing, even if it has an address.
+fn bound_addresses(listener: &Resource) -> Vec<String> {
+    if Audience::of_listener(listener) == Audience::GrpcClient {
+        return Vec::new();
+    }
+    portolan_references::bound_addresses(&listener.body())
 }
 
 /// The name in the body, if it differs from that of the resource.

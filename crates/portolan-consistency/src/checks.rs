@@ -48,9 +48,13 @@ pub struct Checks {
     pub(crate) external_types: BTreeSet<TypeUrl>,
     external: BTreeMap<TypeUrl, BTreeSet<String>>,
     pub(crate) most_shown: usize,
-    /// With a number that identifies the validator in the resources that it found valid.
+    #[cfg_attr(
+        not(feature = "schema"),
+        allow(dead_code, reason = "only the schema knows the fields that gRPC reads")
+    )]
+    pub(crate) has_further_listeners: bool,
     #[cfg(feature = "schema")]
-    pub(crate) schema: Option<(Arc<crate::schema::Validator>, u32)>,
+    pub(crate) schema: Option<(Arc<crate::schema::Validator>, crate::schema::Mark)>,
     /// Whether to look for [`FindingKind::NoEffect`] without a policy for it.
     #[cfg(feature = "schema")]
     has_advisories: bool,
@@ -72,6 +76,7 @@ impl Checks {
             external_types: BTreeSet::new(),
             external: BTreeMap::new(),
             most_shown: 100,
+            has_further_listeners: false,
             #[cfg(feature = "schema")]
             schema: None,
             #[cfg(feature = "schema")]
@@ -146,6 +151,9 @@ impl Checks {
     /// Validates the fields of each resource. The validator can have its own policies for single rules and fields.
     /// Default: fields are not validated.
     ///
+    /// Fields that gRPC does not read are skipped in a gRPC listener. If a snapshot has only gRPC listeners, and no listener is
+    /// [external](Self::with_external), they are also skipped in its routes, clusters and endpoints.
+    ///
     /// ```
     /// use portolan_consistency::schema::Validator;
     /// use portolan_consistency::{Checks, FindingKind, Policy};
@@ -172,11 +180,7 @@ impl Checks {
     #[cfg(feature = "schema")]
     #[must_use]
     pub fn with_schema(mut self, validator: crate::schema::Validator) -> Self {
-        use std::sync::atomic::{AtomicU32, Ordering};
-
-        static LAST: AtomicU32 = AtomicU32::new(0);
-        let number = LAST.fetch_add(1, Ordering::Relaxed).wrapping_add(1).max(1);
-        self.schema = Some((Arc::new(validator), number));
+        self.schema = Some((Arc::new(validator), crate::schema::Mark::unique()));
         self
     }
 
@@ -197,6 +201,14 @@ impl Checks {
     #[must_use]
     pub fn with_external_type(mut self, type_url: impl Into<TypeUrl>) -> Self {
         self.external_types.insert(type_url.into());
+        self
+    }
+
+    /// Declares that another source serves listeners beside those of the snapshot, so that no group counts as gRPC-only.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_further_listeners(mut self) -> Self {
+        self.has_further_listeners = true;
         self
     }
 

@@ -29,7 +29,8 @@
 //!
 //! # Validating fields
 //! With the feature `schema`, the module [`schema`] validates fields by the rules of the xDS APIs.
-//! [`Checks::with_schema`] adds its violations to the findings.
+//! [`Checks::with_schema`] adds its violations to the findings. In a gRPC listener, and in a snapshot with only gRPC
+//! listeners, the checks skip the fields that gRPC does not read.
 //!
 //! # Limits
 //! Clients check more than this crate does: for instance, that a file exists. To find all errors of a
@@ -37,6 +38,7 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod audience;
 #[cfg(feature = "schema")]
 #[doc(hidden)]
 pub mod certificates;
@@ -47,6 +49,8 @@ mod compat;
 mod cycles;
 mod domains;
 mod finding;
+#[cfg(feature = "schema")]
+mod grpc_only;
 mod links;
 mod on_demand;
 mod policy;
@@ -58,6 +62,8 @@ mod soundness;
 #[cfg(feature = "schema")]
 mod struct_references;
 
+#[doc(hidden)]
+pub use audience::is_grpc_listener;
 pub use checker::Checker;
 pub use checks::Checks;
 pub use finding::{Finding, FindingKind, Severity};

@@ -18,7 +18,9 @@
     reason = "generated code; statics have the names of the messages"
 )]
 mod generated;
+pub(crate) mod grpc_fields;
 mod location;
+mod mark;
 mod messages;
 pub(crate) mod no_effect;
 mod plan;
@@ -32,6 +34,7 @@ mod violation;
 mod walk;
 mod wire;
 
+pub(crate) use mark::Mark;
 pub use re2::RegexLimit;
 pub use rule::Rule;
 pub use validator::{UnknownPlace, Validator};

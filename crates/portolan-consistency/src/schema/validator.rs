@@ -4,8 +4,9 @@ use portolan_core::Resource;
 
 use super::messages::message_named;
 use super::typed_structs::validate;
-use super::{RegexLimit, Rule, Violation};
+use super::{Mark, RegexLimit, Rule, Violation};
 use crate::Policy;
+use crate::audience::Audience;
 
 /// Validates encoded messages by the rules of the xDS APIs.
 ///
@@ -102,24 +103,33 @@ impl Validator {
     /// proxy or on the date, such as an expired certificate, is no violation; [`Checks`](crate::Checks) warn of it.
     #[must_use]
     pub fn validate(&self, type_url: &str, bytes: &[u8]) -> Vec<Violation> {
-        validate(self, type_url, bytes, false, &[])
+        validate(self, Audience::Envoy, type_url, bytes, false, &[])
     }
 
-    /// The violations, and the faults that depend on the proxy or on the date. A virtual host without any is marked with `number`,
-    /// which identifies this validator, and is not read again in another route configuration.
-    pub(crate) fn of_resource(&self, resource: &Resource, number: u32) -> Vec<Violation> {
+    /// The violations, and the faults that depend on the proxy or on the date. A virtual host without any gets the mark,
+    /// and is not read again in another route configuration.
+    pub(crate) fn of_resource(
+        &self,
+        resource: &Resource,
+        audience: Audience,
+        mark: Mark,
+    ) -> Vec<Violation> {
         let type_url = resource.type_url().as_str();
         let body = resource.body();
         let Some(segments) = resource.segments() else {
-            return validate(self, type_url, &body, true, &[]);
+            return validate(self, audience, type_url, &body, true, &[]);
         };
         let hosts = Vec::from_iter(segments.iter().filter(|segment| segment.is_host()));
-        let valid_hosts = Vec::from_iter(hosts.iter().map(|host| host.is_valid_for(number)));
-        let violations = validate(self, type_url, &body, true, &valid_hosts);
+        let valid_hosts = Vec::from_iter(
+            hosts
+                .iter()
+                .map(|host| mark.is_set(audience, |number| host.is_valid_for(number))),
+        );
+        let violations = validate(self, audience, type_url, &body, true, &valid_hosts);
         if violations.is_empty() {
             for (host, was_valid) in hosts.iter().zip(valid_hosts) {
                 if !was_valid {
-                    host.set_valid_for(number);
+                    host.set_valid_for(mark.number(audience));
                 }
             }
         }

@@ -4,13 +4,15 @@ use std::fmt;
 use portolan_core::internal::protobuf::{self, Malformed, Value};
 use portolan_core::internal::text::cut_chars;
 
+use super::grpc_fields::{reads_location, reads_path};
 use super::location::{Location, Step};
-use super::messages::message_of;
+use super::messages::{message_named, message_of};
 use super::plan::{Field, Holds, Items, Members, Message, Real, Times};
 use super::requirements::Seconds;
 use super::structure::{Body, Check, Problem, Reporter, check_duration, check_forbidden, check_of};
 use super::wire::{self, Order};
 use super::{Rule, Validator, Violation};
+use crate::audience::Audience;
 
 /// The maximum nesting depth. Protobuf decoders have the same default.
 pub(super) const MAX_DEPTH: usize = 100;
@@ -24,6 +26,7 @@ const VIRTUAL_HOSTS: u32 = 2;
 /// [`MAX_DEPTH`]. A valid message costs no allocation, unless repeated occurrences of a field must be merged.
 pub(super) struct Walk<'v> {
     validator: &'v Validator,
+    audience: Audience,
     pass: Pass,
     found: Vec<Violation>,
     /// The number of warnings in `found`. `None` if the caller wants none.
@@ -45,6 +48,7 @@ enum Pass {
 /// If the message is a route configuration, `valid_hosts` can mark its virtual hosts in which an earlier walk has found nothing.
 pub(super) fn walk(
     validator: &Validator,
+    audience: Audience,
     type_url: &str,
     bytes: &[u8],
     warns: bool,
@@ -52,6 +56,7 @@ pub(super) fn walk(
 ) -> Vec<Violation> {
     let mut walk = Walk {
         validator,
+        audience,
         pass: Pass::Quick,
         found: Vec::new(),
         warnings: warns.then_some(0),
@@ -121,7 +126,8 @@ impl Walk<'_> {
                 parent: field.field.0,
                 warns: self.warnings.is_some(),
                 regex_limit: self.validator.regex_limit,
-                report: &mut |problem| self.report_structure(location, problem),
+                is_for_envoy: self.audience == Audience::Envoy,
+                report: &mut |problem| self.report_structure(location, field, problem),
             },
         );
     }
@@ -423,7 +429,19 @@ impl Walk<'_> {
     }
 
     #[cold]
-    fn report_structure(&mut self, location: &Location<'_>, problem: Problem) {
+    fn report_structure(
+        &mut self,
+        location: &Location<'_>,
+        field: &Location<'_>,
+        problem: Problem,
+    ) {
+        // The path of a lack is only one of the fields that can resolve it.
+        let is_read = problem.is_lack
+            || message_named(location.field.0)
+                .is_none_or(|plan| reads_path(self.audience, plan, &problem.path));
+        if !is_read || !reads_location(self.audience, field) {
+            return;
+        }
         // Warnings have a limit of their own, so that they hide no error.
         if problem.is_warning
             && self
@@ -455,6 +473,11 @@ impl Walk<'_> {
 
     #[cold]
     fn report(&mut self, location: &Location<'_>, rule: Rule, says: fmt::Arguments<'_>) {
+        // A client's protobuf parser also decodes the fields that the client does not use.
+        let fails_parser = matches!(rule, Rule::Encoding | Rule::Utf8 | Rule::Depth);
+        if !fails_parser && !reads_location(self.audience, location) {
+            return;
+        }
         let (message, field) = location.field;
         let policy = self.validator.policy(message, field, rule);
         if policy == Some(crate::Policy::Ignore) {

@@ -154,7 +154,7 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
     Ok(out)
 }
 
-fn put(out: &mut Vec<u8>, number: u32, value: Value<'_>) {
+pub(super) fn put(out: &mut Vec<u8>, number: u32, value: Value<'_>) {
     let key = |wire: u32| u64::from(number << 3 | wire);
     match value {
         Value::Varint(value) => {

@@ -3,6 +3,7 @@
 mod again;
 mod declared;
 mod domains;
+mod grpc_only;
 mod jwks_urls;
 mod kinds;
 mod no_effect;

@@ -16,12 +16,12 @@ use super::fields::{
     server_tls, split, tcp_proxy, weighted, wrapper,
 };
 use super::filters::{Filters, package_of};
-use super::grpc::is_server_name;
 use super::intake::Pipeline;
 use super::matches::{Exception, Owner, Unmet, unmet, unmet_in_rbac};
 use super::summary::{Condition, Manager, Override, RouteSource, Setting, Summary};
 use super::targets::Targets;
 use super::{alone, route_settings};
+use crate::audience::is_server_name;
 use crate::schema::location::{Location, Step};
 use crate::schema::messages::{message_named, message_of};
 use crate::schema::plan::{Holds, Message};

@@ -72,7 +72,9 @@ pub(super) fn cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     match cluster.message(CLUSTER_TYPE) {
         Some(extension) => {
             let (name, _) = extension.any(TYPE_CONFIG).unwrap_or(("", extension));
-            if PROVIDERS.contains(&name)
+            // gRPC NACKs CLUSTER_PROVIDED.
+            if reporter.is_for_envoy
+                && PROVIDERS.contains(&name)
                 && cluster.number(LB_POLICY) != CLUSTER_PROVIDED
                 && !cluster.has(LOAD_BALANCING_POLICY)
             {
@@ -96,7 +98,9 @@ pub(super) fn cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
         }
     }
     policy(cluster, reporter);
-    protocols(cluster, reporter);
+    if reporter.is_for_envoy {
+        protocols(cluster, reporter);
+    }
 }
 
 fn discovery_type(cluster: Body<'_>, discovery: u64, reporter: &mut Reporter<'_>) {

@@ -24,6 +24,8 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     let pattern = matcher.text(REGEX);
     match re2::size(expr, Charset::Latin1) {
         None => reporter.envoy("regex", "is too large for RE2", "use fewer repetitions"),
+        // The limit is a setting of Envoy.
+        Some(_) if !reporter.is_for_envoy => {}
         Some(size) if size > most && limit.is_some() => {
             let says = format!(
                 "is too large: its program has {size} instructions, and the limit is {most}"

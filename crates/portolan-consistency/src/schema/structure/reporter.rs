@@ -16,6 +16,9 @@ pub(in crate::schema) struct Reporter<'a> {
     /// Whether [warnings](Self::warn) have a reader. Otherwise a check can skip their work.
     pub(in crate::schema) warns: bool,
     pub(in crate::schema) regex_limit: Option<RegexLimit>,
+    /// False if only gRPC reads the resource. The walk drops the problems at fields that gRPC does not read, so a check needs this only
+    /// where gRPC reads the field and has another rule.
+    pub(in crate::schema) is_for_envoy: bool,
     pub(in crate::schema) report: &'a mut dyn FnMut(Problem),
 }
 

@@ -43,6 +43,7 @@ proptest! {
         let validator = Validator::new();
         let mut thorough = Walk {
             validator: &validator,
+            audience: Audience::Envoy,
             pass: Pass::Thorough,
             found: Vec::new(),
             warnings: None,
@@ -50,7 +51,7 @@ proptest! {
         };
         let plan = message_of(url.as_str()).expect("the type is in the schema");
         thorough.message(plan, &bytes, &Location::START);
-        prop_assert_eq!(walk(&validator, url.as_str(), &bytes, false, &[]), thorough.found);
+        prop_assert_eq!(walk(&validator, Audience::Envoy, url.as_str(), &bytes, false, &[]), thorough.found);
     }
 
     /// Several route configurations take hosts from a few, of which some are damaged, or have the domain of another one.
@@ -69,6 +70,7 @@ proptest! {
             *at.get_mut(&mut hosts[host]) = byte;
         }
         let validator = Validator::new();
+        let mark = crate::schema::Mark::unique();
         let mut resources = Vec::new();
         for (first, further) in selections {
             let mut body = b"\x0a\x01r".to_vec();
@@ -76,8 +78,8 @@ proptest! {
                 body.extend(&hosts[host]);
             }
             let resource = Resource::builder(well_known::ROUTE, "r", body.clone()).build().unwrap();
-            let expected = validate(&validator, well_known::ROUTE.as_str(), &body, true, &[]);
-            prop_assert_eq!(validator.of_resource(&resource, u32::MAX), expected);
+            let expected = validate(&validator, Audience::Envoy, well_known::ROUTE.as_str(), &body, true, &[]);
+            prop_assert_eq!(validator.of_resource(&resource, Audience::Envoy, mark), expected);
             prop_assert!(resource.segments().is_some());
             // The results last as long as a resource has the host.
             resources.push(resource);

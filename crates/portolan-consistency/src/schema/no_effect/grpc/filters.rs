@@ -6,24 +6,13 @@ use portolan_core::internal::text::cut_chars;
 
 use super::faults::{Faults, Place};
 use super::rbac;
+use crate::schema::grpc_fields::{ON_BOTH_SIDES, ONLY_ON_CLIENTS, ONLY_ON_SERVERS};
 use crate::schema::no_effect::fault::{Fault, MAX_NAME};
 use crate::schema::no_effect::fields::{
     entry, http_filter, manager, rbac_filter, rbac_override, typed_struct, wrapper,
 };
 use crate::schema::no_effect::filters::package_of;
 use crate::schema::structure::{Body, Field};
-
-/// The packages of the filters that at least one implementation has, if only as an experiment. The rules are silent for them.
-const ON_BOTH_SIDES: [&str; 6] = [
-    "router",
-    "composite",
-    "matching",
-    "ext_authz",
-    "ext_proc",
-    "rate_limit_quota",
-];
-const ONLY_ON_CLIENTS: [&str; 3] = ["fault", "gcp_authn", "stateful_session"];
-const ONLY_ON_SERVERS: [&str; 1] = ["rbac"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {

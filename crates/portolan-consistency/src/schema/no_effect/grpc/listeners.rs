@@ -11,6 +11,7 @@ use super::filters::{Side, check_filters};
 use super::tables::{Client, check_inline_of_client, check_inline_of_server};
 use super::tls;
 use crate::Checks;
+use crate::audience::is_server_name;
 use crate::schema::no_effect::fault::Fault;
 use crate::schema::no_effect::fields::{
     address, api_listener, chain, chain_match, http_options, listener, manager, network_filter,
@@ -35,11 +36,6 @@ pub(super) struct Links {
     pub(super) tables: Vec<Name>,
     /// The clusters of a client's inline routes.
     pub(super) clusters: Vec<Name>,
-}
-
-/// Whether the name follows the usual `server_listener_resource_name_template`, also at the end of an `xdstp:` name.
-pub(in crate::schema::no_effect) fn is_server_name(name: &str) -> bool {
-    name.starts_with("grpc/server?") || name.contains("/grpc/server?")
 }
 
 impl GrpcListener {

@@ -31,8 +31,8 @@ use portolan_core::{Name, Snapshot};
 
 use self::faults::Faults;
 pub(super) use self::hosts::Host;
+pub(super) use self::listeners::GrpcListener;
 use self::listeners::Links;
-pub(super) use self::listeners::{GrpcListener, is_server_name};
 use self::reach::{Reach, Target};
 use self::tables::Table;
 use super::fault::Fault;

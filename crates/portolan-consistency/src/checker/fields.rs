@@ -1,0 +1,61 @@
+//! Turns the violations in a resource's fields into findings.
+
+use portolan_core::Resource;
+
+use super::{Checker, key};
+use crate::finding::FindingKey;
+use crate::schema::Rule;
+use crate::{Finding, FindingKind, Policy, Severity};
+
+impl Checker {
+    pub(super) fn check_fields(&mut self, resource: &Resource) {
+        let Some((validator, mark)) = &self.checks.schema else {
+            return;
+        };
+        if !resource.is_resource() || resource.is_valid_for(mark.for_envoy) {
+            return;
+        }
+        let audience = self.grpc_only.audience_of(resource);
+        if resource.is_valid_for(mark.number(audience)) {
+            return;
+        }
+        let violations = validator.of_resource(resource, audience, *mark);
+        // Each group must read these references, so the resource does not count as done.
+        let reader = &*self.checks.references;
+        let has_struct_references = self.struct_references.add(resource, reader);
+        if violations.is_empty() && !has_struct_references {
+            resource.set_valid_for(mark.number(audience));
+        }
+        for (nth, violation) in violations.into_iter().enumerate() {
+            let (kind, severity) = match violation.rule() {
+                _ if violation.is_warning() => (FindingKind::Structure, Severity::Warning),
+                Rule::Structure => (FindingKind::Structure, Severity::Error),
+                Rule::GrpcStructure => (FindingKind::Structure, Severity::Warning),
+                _ => (FindingKind::Schema, Severity::Error),
+            };
+            let policy = violation
+                .policy()
+                .unwrap_or_else(|| self.checks.policy_of(kind, severity));
+            // The proxies may accept the resource, so no policy denies it.
+            let policy = match policy {
+                Policy::Deny if violation.is_warning() => Policy::Warn,
+                policy => policy,
+            };
+            if policy != Policy::Ignore && !self.checks.ignores_field(kind, violation.path()) {
+                let key = FindingKey {
+                    nth,
+                    ..key(resource, kind, "")
+                };
+                self.store.put(Finding {
+                    key,
+                    severity,
+                    path: violation.path().to_owned(),
+                    says: violation.says().to_owned(),
+                    remedy: violation.remedy(),
+                    is_duplicate_claim: violation.is_duplicate_claim,
+                    policy,
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Tracks whether a group is *gRPC-only*: it has a gRPC listener, no other listener, and gets none from elsewhere.
+//!
+//! Envoy subscribes to all clusters, so one listener for Envoy puts all routes, clusters and endpoints under Envoy's rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan_core::{Facts, Name, Reference, Resource, Snapshot, TypeUrl};
+
+use crate::Checks;
+use crate::audience::{Audience, is_grpc_listener};
+use crate::change::EntryChange;
+use crate::schema::grpc_fields::without_unread;
+
+/// The types that gRPC requests besides listeners. A resource of another type can only be meant for Envoy.
+const BELOW_LISTENERS: &[TypeUrl] = &[ROUTE, CLUSTER, ENDPOINT];
+
+#[derive(Debug, Default)]
+pub(crate) struct GrpcOnly {
+    grpc_listeners: usize,
+    is_grpc_only: bool,
+    /// The resources whose current version has referred to a missing one. Those for gRPC have the references that it reads.
+    with_missing: BTreeMap<(TypeUrl, Name), Option<Facts>>,
+}
+
+impl GrpcOnly {
+    /// If the group becomes gRPC-only or stops being so, adds the unchanged resources that need a new verdict to `changes`.
+    pub(crate) fn update(
+        &mut self,
+        mut changes: Vec<EntryChange>,
+        next: &Snapshot,
+        checks: &Checks,
+    ) -> Vec<EntryChange> {
+        for change in &changes {
+            self.grpc_listeners += usize::from(change.new.as_ref().is_some_and(is_grpc_listener));
+            self.grpc_listeners -= usize::from(change.old.as_ref().is_some_and(is_grpc_listener));
+            if !self.with_missing.is_empty() {
+                self.with_missing
+                    .remove(&(change.type_url.clone(), change.name.clone()));
+            }
+        }
+        let is_grpc_only = self.grpc_listeners > 0
+            && next
+                .set(&LISTENER)
+                .is_some_and(|all| all.len() == self.grpc_listeners)
+            && !checks.has_external(&LISTENER)
+            && !checks.has_further_listeners;
+        if is_grpc_only != self.is_grpc_only {
+            self.is_grpc_only = is_grpc_only;
+            let outdated = self.outdated(&changes, next, checks);
+            changes.extend(outdated);
+        }
+        changes
+    }
+
+    pub(crate) fn audience_of(&self, resource: &Resource) -> Audience {
+        if *resource.type_url() == LISTENER {
+            Audience::of_listener(resource)
+        } else if self.is_grpc_only && BELOW_LISTENERS.contains(resource.type_url()) {
+            Audience::Grpc
+        } else {
+            Audience::Envoy
+        }
+    }
+
+    /// The reference through which the referrer's audience needs a missing target. `None` if it reads no such field.
+    ///
+    /// The path of `missing` cannot decide that, because it is only the first of the references to this target.
+    pub(crate) fn as_read(
+        &mut self,
+        referrer: &Resource,
+        missing: &Reference,
+        checks: &Checks,
+    ) -> Option<Reference> {
+        let audience = self.audience_of(referrer);
+        let type_url = referrer.type_url();
+        let key = (type_url.clone(), referrer.name().clone());
+        let facts = self.with_missing.entry(key).or_default();
+        if audience == Audience::Envoy {
+            return Some(missing.clone());
+        }
+        let facts = facts.get_or_insert_with(|| {
+            let body = without_unread(audience, type_url.as_str(), &referrer.body());
+            checks.references.facts(type_url, &body.into())
+        });
+        let is_same =
+            |read: &&Reference| read.target() == missing.target() && read.name() == missing.name();
+        facts.references().iter().find(is_same).cloned()
+    }
+
+    /// A resource that is valid for Envoy and has all its targets has the same verdict for each audience.
+    fn outdated(
+        &self,
+        changes: &[EntryChange],
+        next: &Snapshot,
+        checks: &Checks,
+    ) -> Vec<EntryChange> {
+        let mut keys = BTreeSet::from_iter(self.with_missing.keys().map(|(url, name)| (url, name)));
+        if let Some((_, mark)) = &checks.schema {
+            for set in BELOW_LISTENERS.iter().filter_map(|url| next.set(url)) {
+                let unproven = set
+                    .iter()
+                    .filter(|resource| !resource.is_valid_for(mark.for_envoy));
+                keys.extend(unproven.map(|resource| (resource.type_url(), resource.name())));
+            }
+        }
+        for change in changes {
+            keys.remove(&(&change.type_url, &change.name));
+        }
+        let resources = keys
+            .into_iter()
+            .filter_map(|(url, name)| next.set(url)?.get(name));
+        resources.map(EntryChange::unchanged).collect()
+    }
+}
