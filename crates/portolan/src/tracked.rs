@@ -67,6 +67,7 @@
 //! | the function of the group fails | the same, and each new private key of these parts. Validation contexts still pass |
 //! | a check denies a piece, or a body is malformed | this piece, and the endpoints of such a cluster |
 //! | hosts have an equal domain, or filter chains an equal match | those that did not have it in the last snapshot |
+//! | a gRPC-only group gets a listener for Envoy, and has a resource that Envoy would reject | this listener |
 //! | two parts add different resources with one name | this resource; both parts get an error |
 //! | a listener, a route configuration or a piece of one is kept | the changes above and below it, so that a route is never published without its access rule |
 //! | a domain or a match moves between a held host or chain and another one | both |

@@ -3,7 +3,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::{References, Snapshot};
+use portolan_core::{References, Resource, Snapshot};
 
 use crate::past_denial::Selection;
 use crate::tracked::Objection;
@@ -67,5 +67,10 @@ pub(crate) fn denied_resources(_: &GateError) -> Vec<Objection> {
 }
 
 pub(crate) fn withhold_denied(_: &GateError, _: &mut Selection<'_>) -> bool {
+    false
+}
+
+/// Without checks, no verdict depends on the kind of a listener.
+pub(crate) fn is_grpc_listener(_: &Resource) -> bool {
     false
 }

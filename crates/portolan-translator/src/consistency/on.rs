@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+pub(crate) use portolan_consistency::is_grpc_listener;
 use portolan_consistency::{Checker, Checks, Finding, FindingKind, Policy, Report, Severity};
 use portolan_core::internal::lock;
 use portolan_core::{GroupKey, References, Snapshot};

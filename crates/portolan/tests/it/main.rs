@@ -8,6 +8,8 @@ mod ending;
 mod error_rates;
 #[cfg(feature = "steering")]
 mod failing_store;
+#[cfg(feature = "schema")]
+mod grpc_only;
 mod handles;
 #[cfg(feature = "store")]
 mod last_good;

@@ -2,20 +2,29 @@
 //!
 //! For example, a finding at `virtual_hosts[3].routes[0]` of a route configuration reports a missing cluster. It denies the fourth
 //! virtual host. If this host has not changed, the edit must have removed the cluster, so this removal is recorded as the cause.
+//!
+//! An edit of listeners can also make an unchanged piece invalid, because a group with only gRPC listeners has fewer rules. As with a
+//! domain, the newcomer loses: the first listener for Envoy is denied, and the gRPC services go on.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{LISTENER, SECRET};
 use portolan_core::{Resource, Snapshot};
 use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
-use crate::tracked::Key;
+use crate::consistency::is_grpc_listener;
 use crate::tracked::assembly::contents::entry;
+use crate::tracked::{Key, key_of};
 
 /// The pieces that the checks have denied, in all rounds since the last [`clear`](Self::clear).
 #[derive(Default)]
-pub(crate) struct Denials(BTreeMap<Piece, Denial>);
+pub(crate) struct Denials {
+    pieces: BTreeMap<Piece, Denial>,
+    /// The resources for which the listeners for Envoy are denied. They are not held themselves.
+    only_valid_for_grpc: BTreeSet<Key>,
+}
 
 /// The reason why a piece is denied.
 pub(crate) struct Denial {
@@ -39,13 +48,25 @@ impl Denials {
         let change = Pieces::in_mode(previous.unwrap_or(&empty), checked, references);
         // In a change from nothing, the new needs of a piece are all its needs.
         let from_nothing = Pieces::in_mode(&empty, checked, references);
+        let end_of_grpc_only = LazyCell::new(|| EndOfGrpcOnly::between(previous?, checked));
         let mut has_news = false;
         for objection in objections {
             let Some(resource) = entry(checked, &objection.resource) else {
                 continue;
             };
             for (piece, text) in objection.denied_pieces(resource, &change, &from_nothing) {
-                let causes = objection.causes(&piece, &change);
+                let mut causes = objection.causes(&piece, &change);
+                let is_unexplained = piece.type_url != LISTENER
+                    && !change.is_changed(&piece)
+                    && !causes.iter().any(|cause| change.is_changed(cause));
+                if is_unexplained && let Some(end) = &*end_of_grpc_only {
+                    match end {
+                        EndOfGrpcOnly::Added(listeners) => {
+                            return self.deny_envoy(listeners, &piece, &text);
+                        }
+                        EndOfGrpcOnly::Removed(listeners) => causes.clone_from(listeners),
+                    }
+                }
                 has_news |= self.add_piece(piece, text, causes);
             }
         }
@@ -53,25 +74,46 @@ impl Denials {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.0.clear();
+        self.pieces.clear();
+        self.only_valid_for_grpc.clear();
+    }
+
+    /// Whether an edit of this resource can end the denial of a listener.
+    pub(crate) fn blocks_listener(&self, resource: &Resource) -> bool {
+        self.only_valid_for_grpc.contains(&key_of(resource))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.pieces.is_empty()
     }
 
     pub(crate) fn contains(&self, piece: &Piece) -> bool {
-        self.0.contains_key(piece)
+        self.pieces.contains_key(piece)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Piece, &Denial)> {
-        self.0.iter()
+        self.pieces.iter()
+    }
+
+    /// Denies the listeners that put `invalid` under Envoy's rules. Returns whether one of them is new.
+    fn deny_envoy(&mut self, listeners: &[Piece], invalid: &Piece, finding: &str) -> bool {
+        // The other pieces were judged by Envoy's rules too. The next round finds those again that are also invalid for gRPC.
+        self.pieces.retain(|piece, _| piece.type_url == LISTENER);
+        self.only_valid_for_grpc.insert(invalid.key());
+        let mut has_news = false;
+        for listener in listeners {
+            let text = format!(
+                "{listener} is for Envoy, which cannot use a resource that only gRPC has read so far: {finding}"
+            );
+            has_news |= self.add_piece(listener.clone(), text, Vec::new());
+        }
+        has_news
     }
 
     /// Returns whether the piece or one of the causes is new.
     fn add_piece(&mut self, piece: Piece, text: String, causes: Vec<Piece>) -> bool {
         let mut has_news = false;
-        let denial = match self.0.entry(piece) {
+        let denial = match self.pieces.entry(piece) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 has_news = true;
@@ -88,6 +130,33 @@ impl Denials {
             }
         }
         has_news
+    }
+}
+
+/// The change of listeners that puts a group with only gRPC listeners under Envoy's rules.
+enum EndOfGrpcOnly {
+    /// The listeners for Envoy.
+    Added(Vec<Piece>),
+    /// All listeners of the group.
+    Removed(Vec<Piece>),
+}
+
+impl EndOfGrpcOnly {
+    fn between(previous: &Snapshot, checked: &Snapshot) -> Option<Self> {
+        let old = previous.set(&LISTENER)?;
+        let new = checked.set(&LISTENER)?;
+        if old.is_empty() || !old.iter().all(is_grpc_listener) {
+            return None;
+        }
+        if new.is_empty() {
+            return Some(Self::Removed(old.iter().map(Piece::of).collect()));
+        }
+        let for_envoy = new.iter().filter(|listener| !is_grpc_listener(listener));
+        let added = Vec::from_iter(for_envoy.map(Piece::of));
+        if added.is_empty() {
+            return None;
+        }
+        Some(Self::Added(added))
     }
 }
 

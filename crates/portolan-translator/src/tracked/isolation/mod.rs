@@ -89,7 +89,8 @@ impl Isolation {
             Some(holds) => unrelated::is_unrelated_replacement(holds, removed, added),
             None => false,
         };
-        if !is_unrelated {
+        let may_unblock_listener = removed.iter().any(|old| self.denials.blocks_listener(old));
+        if !is_unrelated || may_unblock_listener {
             self.reconsider();
             return;
         }
