@@ -15,7 +15,7 @@ use crate::ControlPlane;
 #[cfg(feature = "consistency")]
 use crate::default_checks::with_default_checks;
 #[cfg(not(feature = "consistency"))]
-use crate::sources::ExternalTypes;
+use crate::sources::External;
 use crate::sources::Sources;
 
 /// Configures and starts a [`ControlPlane`]. Created by [`ControlPlane::builder`].
@@ -77,7 +77,7 @@ impl<M: Send + Sync + 'static, H: NodeHash> ControlPlaneBuilder<M, H> {
         translator: impl Translator<M, H::Key>,
     ) -> Self {
         let sources = Sources::default();
-        let external = sources.external_types();
+        let external = sources.external();
         Self {
             cache,
             publish_loop: Box::new(move |writer, groups, references| {
@@ -126,9 +126,12 @@ where
     ///
     /// To deny each error between resources, pass [`Checks::strict()`](crate::consistency::Checks::strict). With the feature
     /// `schema`, `with_all_checks` also validates their fields. To run no checks, use [`PublishLoopBuilder::without_checks`].
+    ///
+    /// This replaces earlier checks, including the field validation of `with_all_checks`. To only declare the clusters of your
+    /// bootstrap, call [`with_external`](Self::with_external).
     #[cfg(feature = "consistency")]
     pub fn with_checks(self, checks: crate::consistency::Checks) -> Self {
-        let external = self.sources.external_types();
+        let external = self.sources.external();
         self.with_publish_loop(move |publish_loop| {
             publish_loop.with_checks(external.declare(checks))
         })
@@ -142,24 +145,40 @@ where
     /// A setting that Envoy accepts and that [does not work](crate::consistency::Report::advisories) is logged once, as a warning.
     ///
     /// This method replaces the checks and the guard that you have set before it. If resources refer to clusters
-    /// of your bootstrap, declare these with [`with_checks`](Self::with_checks) afterwards:
+    /// of your bootstrap, declare these with [`with_external`](Self::with_external):
     ///
     /// ```
-    /// use portolan::consistency::Checks;
     /// use portolan::consistency::schema::RegexLimit;
     /// use portolan::prelude::*;
     ///
     /// # fn translate(_: &(), _: &String, _: &mut SnapshotBuilder) -> Result<(), ResourceError> { Ok(()) }
-    /// let builder = ControlPlane::builder(NodeId::default(), translate).with_all_checks(RegexLimit::RAISED);
-    ///
-    /// let checks = Checks::all(RegexLimit::RAISED).with_external(well_known::CLUSTER, ["collector"]);
-    /// let builder = builder.with_checks(checks);
+    /// let builder = ControlPlane::builder(NodeId::default(), translate)
+    ///     .with_all_checks(RegexLimit::RAISED)
+    ///     .with_external(well_known::CLUSTER, ["collector"]);
     /// ```
     #[cfg(feature = "schema")]
     pub fn with_all_checks(self, regex_limit: crate::consistency::schema::RegexLimit) -> Self {
         let guard = portolan_translator::MassDeletionGuard::default().with_hosts_and_chains();
         self.with_checks(crate::consistency::Checks::all(regex_limit))
             .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard))
+    }
+
+    /// Declares resources that clients get from elsewhere, such as the clusters in their bootstrap. Default: none, so the checks report
+    /// a reference to such a resource as missing.
+    ///
+    /// Calls add up. They apply to the default checks, to [`with_checks`](Self::with_checks) and to `with_all_checks`, in any order.
+    /// Checks that you set inside [`with_publish_loop`](Self::with_publish_loop) need their own declarations.
+    #[cfg(feature = "consistency")]
+    pub fn with_external<N: Into<String>>(
+        mut self,
+        type_url: impl Into<TypeUrl>,
+        names: impl IntoIterator<Item = N>,
+    ) -> Self {
+        let type_url = type_url.into();
+        for name in names {
+            self.sources.declare(type_url.clone(), name.into());
+        }
+        self
     }
 
     /// Serves these types from `source` instead of the translator, for example endpoints from a
@@ -374,7 +393,7 @@ where
 }
 
 #[cfg(not(feature = "consistency"))]
-fn with_default_checks<B>(publish_loop: B, _: Arc<dyn References>, _: &ExternalTypes) -> B {
+fn with_default_checks<B>(publish_loop: B, _: Arc<dyn References>, _: &External) -> B {
     publish_loop
 }
 

@@ -4,13 +4,13 @@ use portolan_consistency::Checks;
 use portolan_core::{GroupKey, NoReferences, References};
 use portolan_translator::PublishLoopBuilder;
 
-use crate::sources::ExternalTypes;
+use crate::sources::External;
 
 /// The default checks only know the references that the server reads.
 pub(crate) fn with_default_checks<M, G: GroupKey>(
     publish_loop: PublishLoopBuilder<M, G>,
     references: Arc<dyn References>,
-    external: &ExternalTypes,
+    external: &External,
 ) -> PublishLoopBuilder<M, G> {
     let mut checks = Checks::new(NoReferences::default());
     checks.read_after(Some(references));

@@ -11,7 +11,9 @@ pub(crate) struct Sources {
     sources: Vec<Arc<dyn Source>>,
     /// The role and the index of the source of each type.
     routes: BTreeMap<TypeUrl, (Role, usize)>,
-    external: ExternalTypes,
+    /// The resources that clients get from their bootstrap, or from another server.
+    declared: Vec<(TypeUrl, String)>,
+    external: External,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,9 +22,19 @@ enum Role {
     AfterTranslator,
 }
 
-/// The types that the translator does not serve. They are known at the start, so the order of the builder's calls is free.
+/// The resources that the translator does not serve. They are known at the start, so the order of the builder's calls is free.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ExternalTypes(Arc<OnceLock<Vec<TypeUrl>>>);
+pub(crate) struct External(Arc<OnceLock<Declarations>>);
+
+#[derive(Debug)]
+#[cfg_attr(
+    not(feature = "consistency"),
+    allow(dead_code, reason = "only the checks read them")
+)]
+struct Declarations {
+    roles: Vec<(TypeUrl, Role)>,
+    names: Vec<(TypeUrl, String)>,
+}
 
 impl Sources {
     pub(crate) fn replace_translator(
@@ -41,12 +53,26 @@ impl Sources {
         self.add(types, source, Role::AfterTranslator);
     }
 
-    pub(crate) fn external_types(&self) -> ExternalTypes {
+    #[cfg(feature = "consistency")]
+    pub(crate) fn declare(&mut self, type_url: TypeUrl, name: String) {
+        self.declared.push((type_url, name));
+    }
+
+    pub(crate) fn external(&self) -> External {
         self.external.clone()
     }
 
     /// Combines the sources with the cache of the translator.
     pub(crate) fn around(self, translated: Arc<dyn Source>) -> Arc<dyn Source> {
+        let roles = self
+            .routes
+            .iter()
+            .map(|(url, (role, _))| (url.clone(), *role));
+        let declarations = Declarations {
+            roles: roles.collect(),
+            names: self.declared,
+        };
+        self.external.0.get_or_init(|| declarations);
         if self.routes.is_empty() {
             return translated;
         }
@@ -58,15 +84,10 @@ impl Sources {
         let parts: Vec<_> = sources
             .map(|(at, source)| mux.part(&format!("source {at}"), source))
             .collect();
-        let mut external = Vec::new();
         for (url, (role, at)) in self.routes {
-            if role == Role::Alone {
-                external.push(url.clone());
-            }
             let before = (role == Role::AfterTranslator).then_some(first);
             mux.route(url, before.into_iter().chain([parts[at]]));
         }
-        self.external.0.get_or_init(|| external);
         Arc::new(mux.build())
     }
 
@@ -84,9 +105,24 @@ impl Sources {
 }
 
 #[cfg(feature = "consistency")]
-impl ExternalTypes {
-    pub(crate) fn declare(&self, checks: crate::consistency::Checks) -> crate::consistency::Checks {
-        let types = self.0.get().into_iter().flatten().cloned();
-        types.fold(checks, crate::consistency::Checks::with_external_type)
+impl External {
+    pub(crate) fn declare(
+        &self,
+        mut checks: crate::consistency::Checks,
+    ) -> crate::consistency::Checks {
+        let Some(declarations) = self.0.get() else {
+            return checks;
+        };
+        for (url, role) in &declarations.roles {
+            if *role == Role::Alone {
+                checks = checks.with_external_type(url.clone());
+            } else if *url == portolan_core::well_known::LISTENER {
+                checks = checks.with_further_listeners();
+            }
+        }
+        for (url, name) in &declarations.names {
+            checks = checks.with_external(url.clone(), [name]);
+        }
+        checks
     }
 }

@@ -6,6 +6,8 @@ mod compat;
 mod ending;
 #[cfg(all(feature = "load-reports", feature = "steering"))]
 mod error_rates;
+#[cfg(feature = "schema")]
+mod external;
 #[cfg(feature = "steering")]
 mod failing_store;
 #[cfg(feature = "schema")]
