@@ -19,6 +19,7 @@ class Probe:
     target: str = p.TARGET
     is_for_server: bool = False
     uses_tls: bool = False
+    template: str = "grpc/server?xds.resource.listening_address=%s"
 
 
 def last_are(start: str, count: int = 1) -> Callable[[list[str]], bool]:

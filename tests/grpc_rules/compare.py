@@ -1,5 +1,7 @@
 """Gives the wrong and the right form of each case to `portolan check`, to grpcio and to grpc-go, and compares their verdicts.
 
+All three must also accept the forms of unread.py.
+
 One `portolan serve` has a node group for each form. gRPC reads its bootstrap once, so each form gets a new process.
 Needs grpcio and openssl. All addresses are those of the loopback interface.
 """
@@ -24,6 +26,7 @@ import parts
 import probe
 from cases import CASES, Case, Probe
 from parts import Message
+from unread import FORMS, Form
 
 WORKS, NACKS, FAILS = "works", "NACKs", "ACKs and fails"
 
@@ -105,11 +108,11 @@ class Bench:
             first.stop(0)
             second.stop(0)
 
-    def findings(self, resources: list[Message]) -> list[str]:
-        """The messages of the kind no-effect."""
+    def findings(self, resources: list[Message], kinds: tuple[str, ...] = ("no-effect",)) -> list[str]:
+        """The messages of these kinds."""
         command = [self.portolan, "check", str(self.file_of(resources)), "--format", "json"]
         report = json.loads(subprocess.run(command, capture_output=True, text=True, check=False).stdout)
-        return [finding["message"] for finding in report["findings"] if finding["kind"] == "no-effect"]
+        return [finding["message"] for finding in report["findings"] if finding["kind"] in kinds]
 
     def verdict(self, implementation: str, resources: list[Message], calls: Probe, expected: str) -> tuple[str, str]:
         """The verdict of a real client or server, and the result of the last call. `expected` only decides how long to wait."""
@@ -137,7 +140,7 @@ class Bench:
             results[:] = [self.call_server(calls)]
             return calls.is_met(results)
 
-        with running([*self.programs[implementation], *arguments], output, {"GRPC_XDS_BOOTSTRAP_CONFIG": self.bootstrap(node, group)}) as process:
+        with running([*self.programs[implementation], *arguments], output, {"GRPC_XDS_BOOTSTRAP_CONFIG": self.bootstrap(node, group, calls.template)}) as process:
             if not until(lambda: has_nacked() or has_logged("client ACKed")):
                 return "does not answer", output.read_text()
             if expected == NACKS and until(has_nacked):
@@ -166,14 +169,14 @@ class Bench:
         with channel:
             return probe.result(channel, calls.method, GRACE)
 
-    def bootstrap(self, node: str, group: str) -> str:
+    def bootstrap(self, node: str, group: str, template: str) -> str:
         files = {"certificate_file": str(self.certificate), "private_key_file": str(self.key), "ca_certificate_file": str(self.certificate)}
         server = {"server_uri": f"127.0.0.1:{parts.XDS_PORT}", "channel_creds": [{"type": "insecure"}], "server_features": ["xds_v3"]}
         bootstrap = {
             "xds_servers": [server],
             "node": {"id": node, "cluster": group},
             "certificate_providers": {"default": {"plugin_name": "file_watcher", "config": files}},
-            "server_listener_resource_name_template": "grpc/server?xds.resource.listening_address=%s",
+            "server_listener_resource_name_template": template,
         }
         return json.dumps(bootstrap)
 
@@ -210,6 +213,16 @@ def disagreements(bench: Bench, case: Case) -> Iterator[str]:
                 yield f"{implementation} {verdict} with the {form} form, and the case has {expected!r}: {result}"
 
 
+def objections(bench: Bench, form: Form) -> Iterator[str]:
+    if found := bench.findings(form.resources, ("schema", "structure", "missing", "address-clash")):
+        yield f"the checks report it: {found}"
+        return
+    for implementation in bench.programs:
+        verdict, result = bench.verdict(implementation, form.resources, form.probe, WORKS)
+        if verdict != WORKS:
+            yield f"{implementation} {verdict}: {result}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--portolan", required=True)
@@ -217,17 +230,20 @@ def main() -> None:
     parser.add_argument("--only", default="", help="the cases whose name has this text")
     arguments = parser.parse_args()
     cases = [case for case in CASES if arguments.only in case.name]
+    forms = [form for form in FORMS if arguments.only in f"unread: {form.name}"]
     programs = {"python": [sys.executable, "-B", probe.__file__], "go": [arguments.go]}
     failed = 0
     with tempfile.TemporaryDirectory() as folder:
         bench = Bench(pathlib.Path(folder), arguments.portolan, programs)
-        with bench.serving([form for case in cases for form in (case.wrong, case.right)]):
-            for case in cases:
-                problems = list(disagreements(bench, case))
-                print("\n    ".join([f"{'FAILED' if problems else 'ok':6} {case.name}", *problems]), flush=True)
+        trials = [(case.name, disagreements(bench, case)) for case in cases]
+        trials += [(f"unread: {form.name}", objections(bench, form)) for form in forms]
+        with bench.serving([form for case in cases for form in (case.wrong, case.right)] + [form.resources for form in forms]):
+            for name, trial in trials:
+                problems = list(trial)
+                print("\n    ".join([f"{'FAILED' if problems else 'ok':6} {name}", *problems]), flush=True)
                 failed += bool(problems)
-    print(f"{len(cases) - failed} of {len(cases)} cases agree")
-    sys.exit(failed > 0 or not cases)
+    print(f"{len(trials) - failed} of {len(trials)} cases agree")
+    sys.exit(failed > 0 or not trials)
 
 
 if __name__ == "__main__":
