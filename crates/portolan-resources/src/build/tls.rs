@@ -51,18 +51,11 @@ pub fn upstream_tls(server_name: impl Into<String>, ca: impl Into<String>) -> Up
     if names.is_empty() {
         return verified(Some(server_name), validation(ca));
     }
-    let combined = CombinedCertificateValidationContext {
-        default_validation_context: Some(CertificateValidationContext {
-            match_typed_subject_alt_names: names,
-            ..CertificateValidationContext::default()
-        }),
-        validation_context_sds_secret_config: Some(secret(ca)),
-        ..CombinedCertificateValidationContext::default()
+    let restrictions = CertificateValidationContext {
+        match_typed_subject_alt_names: names,
+        ..CertificateValidationContext::default()
     };
-    verified(
-        None,
-        ValidationContextType::CombinedValidationContext(combined),
-    )
+    verified(None, restricted_validation(ca, restrictions))
 }
 
 /// TLS for a cluster, such as that of the control plane in a [`bootstrap`](super::bootstrap). The certificate authority is
@@ -148,6 +141,13 @@ fn verified(dns_name: Option<String>, validation: ValidationContextType) -> Upst
 /// Setters for the TLS settings of listeners.
 pub trait DownstreamTlsExt: Sized {
     /// Requires a client certificate from the certificate authority in the secret `ca`.
+    ///
+    /// Restrictions that you set earlier still apply: permitted peer names, certificate and SPKI pins, `max_verify_depth`, and a CRL
+    /// with its `only_verify_leaf_cert_crl`. The rest of an earlier validation context is discarded, including its CA and relaxations
+    /// such as `allow_expired_certificate`.
+    ///
+    /// Envoy merges the secret into these restrictions. **If both list names or pins, a client needs to match only one of the lists.**
+    /// A CRL or depth limit in the secret replaces yours. A [`trusted_ca`](super::trusted_ca) secret sets none of these.
     #[must_use]
     fn with_client_ca(self, ca: impl Into<String>) -> Self;
 
@@ -161,7 +161,11 @@ pub trait DownstreamTlsExt: Sized {
 impl DownstreamTlsExt for DownstreamTlsContext {
     fn with_client_ca(mut self, ca: impl Into<String>) -> Self {
         self.require_client_certificate = Some(true);
-        common(&mut self.common_tls_context).validation_context_type = Some(validation(ca));
+        let context = &mut common(&mut self.common_tls_context).validation_context_type;
+        *context = Some(match context.take().and_then(restrictions_of) {
+            Some(restrictions) => restricted_validation(ca, restrictions),
+            None => validation(ca),
+        });
         self
     }
 
@@ -304,6 +308,44 @@ fn validation(ca: impl Into<String>) -> ValidationContextType {
     ValidationContextType::ValidationContextSdsSecretConfig(secret(ca))
 }
 
+fn restricted_validation(
+    ca: impl Into<String>,
+    restrictions: CertificateValidationContext,
+) -> ValidationContextType {
+    ValidationContextType::CombinedValidationContext(CombinedCertificateValidationContext {
+        default_validation_context: Some(restrictions),
+        validation_context_sds_secret_config: Some(secret(ca)),
+        ..CombinedCertificateValidationContext::default()
+    })
+}
+
+/// The settings that deny some of a CA's certificates, if there are any.
+fn restrictions_of(validation: ValidationContextType) -> Option<CertificateValidationContext> {
+    let context = match validation {
+        ValidationContextType::ValidationContext(context) => context,
+        ValidationContextType::CombinedValidationContext(combined) => {
+            combined.default_validation_context?
+        }
+        _ => return None,
+    };
+    #[expect(deprecated, reason = "Envoy still enforces the untyped names")]
+    let restrictions = CertificateValidationContext {
+        match_typed_subject_alt_names: context.match_typed_subject_alt_names,
+        match_subject_alt_names: context.match_subject_alt_names,
+        verify_certificate_spki: context.verify_certificate_spki,
+        verify_certificate_hash: context.verify_certificate_hash,
+        // Without this flag, an intermediate CA's CRL denies every client, because Envoy also requires the root's CRL.
+        only_verify_leaf_cert_crl: context.only_verify_leaf_cert_crl && context.crl.is_some(),
+        crl: context.crl,
+        max_verify_depth: context.max_verify_depth,
+        ..CertificateValidationContext::default()
+    };
+    if restrictions == CertificateValidationContext::default() {
+        return None;
+    }
+    Some(restrictions)
+}
+
 fn secret(name: impl Into<String>) -> SdsSecretConfig {
     SdsSecretConfig {
         name: name.into(),
@@ -313,6 +355,8 @@ fn secret(name: impl Into<String>) -> SdsSecretConfig {
 
 #[cfg(test)]
 mod tests {
+    use portolan_types::envoy::extensions::transport_sockets::tls::v3::certificate_validation_context::TrustChainVerification;
+
     use super::*;
     use crate::build::file_source;
 
@@ -360,6 +404,57 @@ mod tests {
         let source = file_source("secrets.yaml");
         let tls = downstream_tls("own").with_secret_source(source.clone());
         assert_eq!(sources(&mut tls.with_client_ca("ca")), [source, ads()]);
+    }
+
+    /// A listener's TLS with these settings, another CA and some relaxations.
+    fn relaxed(mut context: CertificateValidationContext) -> DownstreamTlsContext {
+        context.trusted_ca = file("old.pem");
+        context.allow_expired_certificate = true;
+        context.only_verify_leaf_cert_crl = true;
+        context.set_trust_chain_verification(TrustChainVerification::AcceptUntrusted);
+        let mut tls = downstream_tls("own");
+        common(&mut tls.common_tls_context).validation_context_type =
+            Some(ValidationContextType::ValidationContext(context));
+        tls
+    }
+
+    #[test]
+    fn a_client_ca_keeps_each_restriction_and_nothing_else() {
+        #[expect(deprecated, reason = "Envoy still enforces the untyped names")]
+        let cases: [fn(&mut CertificateValidationContext); 6] = [
+            |rules| rules.match_typed_subject_alt_names = name_matchers("spiffe://a/cart"),
+            |rules| rules.match_subject_alt_names = vec![exactly("cart")],
+            |rules| rules.verify_certificate_spki = vec!["pin".to_owned()],
+            |rules| rules.verify_certificate_hash = vec!["pin".to_owned()],
+            |rules| rules.max_verify_depth = Some(0),
+            |rules| {
+                rules.crl = file("revoked.pem");
+                rules.only_verify_leaf_cert_crl = true;
+            },
+        ];
+        for restrict in cases {
+            let mut rules = CertificateValidationContext::default();
+            restrict(&mut rules);
+            let once = relaxed(rules.clone()).with_client_ca("ca");
+            let twice = relaxed(rules.clone())
+                .with_client_ca("old")
+                .with_client_ca("ca");
+            assert_eq!(once, twice);
+            let context = once.common_tls_context.unwrap().validation_context_type;
+            assert_eq!(context, Some(restricted_validation("ca", rules)));
+        }
+    }
+
+    #[test]
+    fn a_client_ca_without_restrictions_needs_no_combined_context() {
+        for tls in [
+            downstream_tls("own"),
+            downstream_tls("own").with_client_ca("old"),
+            relaxed(CertificateValidationContext::default()),
+        ] {
+            let context = tls.with_client_ca("ca").common_tls_context.unwrap();
+            assert_eq!(context.validation_context_type, Some(validation("ca")));
+        }
     }
 
     #[test]
