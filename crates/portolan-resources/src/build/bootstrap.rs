@@ -23,7 +23,7 @@ use portolan_types::prost_types::{Struct, Value, value};
 use super::cluster::HTTP_OPTIONS;
 use super::duration::duration;
 use super::sealed::Sealed;
-use super::{ClusterExt, ads, config_source, socket_address, transport_socket};
+use super::{ClusterExt, ads, config_source, grpc_authority, socket_address, transport_socket};
 
 /// The runtime flag that selects Envoy's implementation of the protocol.
 const UNIFIED_MUX: &str = "envoy.reloadable_features.unified_mux";
@@ -74,7 +74,8 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
     for socket in server.transport_socket.iter_mut().chain(of_replicas) {
         allow_tls_1_3(socket);
     }
-    let authority = authority_of(&server);
+    let authority =
+        authority_of(&server).unwrap_or_else(|| grpc_authority::for_cluster(&server.name));
     let bootstrap = Bootstrap {
         node: Some(node),
         dynamic_resources: Some(DynamicResources {
@@ -93,7 +94,7 @@ pub fn bootstrap(node: Node, server: Cluster) -> Bootstrap {
         layered_runtime: Some(default_runtime()),
         ..Bootstrap::default()
     };
-    bootstrap.with_authority(authority.unwrap_or_default())
+    bootstrap.with_authority(authority)
 }
 
 fn allow_tls_1_3(socket: &mut TransportSocket) {
@@ -288,9 +289,11 @@ impl AuthorityExt for Bootstrap {
         let Some(server) = services(&mut self).flat_map(targets).next().cloned() else {
             return self;
         };
+        let derived = grpc_authority::for_cluster(&server.cluster_name);
+        let is_default = |value: &str| value.is_empty() || value == derived;
         // Load reports and health checks for which the user has chosen another value keep it.
         let follow = |other: &mut String| {
-            if *other == server.authority {
+            if *other == server.authority || (is_default(other) && is_default(&server.authority)) {
                 other.clone_from(&authority);
             }
         };
@@ -374,6 +377,7 @@ mod tests {
             (at("192.0.2.1:1").with_tls(&tls("a.example")), "a.example:1"),
             (at("[::1]:1"), "[::1]:1"),
             (static_cluster("xds", []), ""),
+            (static_cluster("platform/xds", []), "platform-xds"),
         ] {
             let mut bootstrap = super::bootstrap(node("edge-1", "edge"), server);
             let target = services(&mut bootstrap).flat_map(targets).next().unwrap();
@@ -391,6 +395,15 @@ mod tests {
             .with_authority("new.example");
         let text = format!("{bootstrap:?}");
         assert_eq!(text.matches(r#"authority: "new.example""#).count(), 4);
+    }
+
+    #[test]
+    fn health_checks_follow_the_authority_if_the_cluster_name_is_not_one() {
+        let server = strict_dns_cluster("platform/xds", "xds.example", 80);
+        let mut server = server.with_health_check(grpc_health_check());
+        server.health_checks.push(grpc_health_check());
+        let text = format!("{:?}", super::bootstrap(node("edge-1", "edge"), server));
+        assert_eq!(text.matches(r#"authority: "xds.example""#).count(), 3);
     }
 
     #[test]

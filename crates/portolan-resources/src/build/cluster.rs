@@ -11,6 +11,7 @@ use portolan_types::envoy::config::cluster::v3::cluster::{
 use portolan_types::envoy::config::cluster::v3::load_balancing_policy::Policy;
 use portolan_types::envoy::config::cluster::v3::{Cluster, LoadBalancingPolicy, OutlierDetection};
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
+use portolan_types::envoy::config::core::v3::health_check::HealthChecker;
 use portolan_types::envoy::config::core::v3::{
     ApiVersion, HealthCheck, Http2ProtocolOptions, KeepaliveSettings, SelfConfigSource,
     TypedExtensionConfig,
@@ -27,7 +28,7 @@ use prost::Message as _;
 use super::duration::duration;
 use super::proxy_protocol::keeping_header;
 use super::tls::tls_socket;
-use super::{address, ads, config_source, endpoint};
+use super::{address, ads, config_source, endpoint, grpc_authority};
 
 /// The key of the HTTP options in `typed_extension_protocol_options`.
 pub(super) const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
@@ -204,7 +205,12 @@ impl ClusterExt for Cluster {
         self
     }
 
-    fn with_health_check(mut self, check: HealthCheck) -> Self {
+    fn with_health_check(mut self, mut check: HealthCheck) -> Self {
+        if let Some(HealthChecker::GrpcHealthCheck(grpc)) = &mut check.health_checker
+            && grpc.authority.is_empty()
+        {
+            grpc.authority = grpc_authority::for_cluster(&self.name);
+        }
         self.health_checks.push(check);
         self
     }

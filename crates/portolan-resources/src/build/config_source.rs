@@ -9,6 +9,7 @@ use portolan_types::envoy::config::core::v3::{
 };
 
 use super::duration::duration;
+use super::grpc_authority;
 
 /// A `ConfigSource` for ADS: the client subscribes on its aggregated stream.
 #[must_use]
@@ -70,6 +71,7 @@ pub(super) fn service(cluster_name: String, api_type: ApiType) -> ApiConfigSourc
 /// A gRPC service behind a cluster of the client.
 pub(super) fn grpc_service(cluster_name: String) -> GrpcService {
     let target = EnvoyGrpc {
+        authority: grpc_authority::for_cluster(&cluster_name),
         cluster_name,
         ..EnvoyGrpc::default()
     };

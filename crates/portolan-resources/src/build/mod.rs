@@ -10,6 +10,9 @@
 //! An argument is text, unless its name or its description says that it is a format, a regex, a wildcard or a file. `SECURITY.md` in
 //! the repository lists the builders that may take the text of a tenant.
 //!
+//! Envoy sends the cluster name as the `:authority` of its gRPC calls and gRPC health checks. If the name is not a valid authority,
+//! the builders derive one: `platform/authorizer` becomes `platform-authorizer`.
+//!
 //! The builders are written for Envoy, and proxyless gRPC clients read only a part of its API. For them, use [`api_listener`],
 //! [`eds_cluster`], [`grpc_aggregate_cluster`], [`grpc_upstream_tls`], [`grpc_outlier_detection`], endpoints, and forwarding routes with their matchers. They have none of the HTTP
 //! filters, secrets, other TLS contexts, access logs, health checks and bootstraps of this module. Each setter that attaches one of these
@@ -63,6 +66,7 @@ mod filter_config;
 pub mod gateway;
 mod global_rate_limit;
 pub mod grpc;
+mod grpc_authority;
 mod headers;
 mod health;
 mod jwt;
