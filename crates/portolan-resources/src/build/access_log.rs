@@ -22,6 +22,7 @@ pub fn file_access_log(path: impl Into<String>) -> FileAccessLog {
 pub trait FileAccessLogExt: Sized {
     /// Writes entries in this format. It should end with a line break.
     #[must_use]
+    #[doc(alias = "text_format_source", alias = "log_format")]
     fn with_text_format(self, format: impl Into<String>) -> Self;
 
     /// Writes each entry as a JSON object with these keys and values. Each key is text, and each value is a format.

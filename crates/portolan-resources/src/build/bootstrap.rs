@@ -189,6 +189,7 @@ pub fn node(id: impl Into<String>, cluster: impl Into<String>) -> Node {
 pub trait BootstrapExt: Sized {
     /// Uses SotW instead of delta.
     #[must_use]
+    #[doc(alias = "api_type")]
     fn with_sotw(self) -> Self;
 
     /// Requests clusters and listeners on separate streams instead of ADS.
@@ -196,6 +197,7 @@ pub trait BootstrapExt: Sized {
     /// All other resources then need a `ConfigSource` such as [`delta_service`](super::delta_service), because this
     /// Envoy rejects references to ADS. Updates can lose requests, since the server cannot order them.
     #[must_use]
+    #[doc(alias = "api_config_source")]
     fn with_separate_streams(self) -> Self;
 
     /// Selects Envoy's newer implementation of the protocol (`true`) or the legacy one (`false`). By default, this
@@ -206,10 +208,12 @@ pub trait BootstrapExt: Sized {
     /// Sets how long Envoy waits before it reconnects: a random time of at most `first`. This limit doubles with each
     /// failed attempt up to `longest`. The defaults are 500 ms and 30 s.
     #[must_use]
+    #[doc(alias = "retry_back_off")]
     fn with_back_off(self, first: Duration, longest: Duration) -> Self;
 
     /// Reports the load of all clusters to the control plane, which needs the load reporting service (LRS).
     #[must_use]
+    #[doc(alias = "load_stats_config")]
     fn with_load_reports(self) -> Self;
 
     /// Serves Envoy's admin interface. It has no authentication, so use a local address.

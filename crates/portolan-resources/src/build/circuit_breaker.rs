@@ -14,18 +14,22 @@ pub trait CircuitBreakerExt: Sealed {
     /// [`tcp_proxy`](super::tcp_proxy) resets each further connection at once, and a [`udp_listener`](super::udp_listener) drops the
     /// datagrams of further sessions.
     #[must_use]
+    #[doc(alias = "circuit_breakers")]
     fn with_max_connections(self, limit: u32) -> Self;
 
     /// Limits the requests that wait for a connection; Envoy responds to further ones with 503. Default: 1,024.
     #[must_use]
+    #[doc(alias = "circuit_breakers")]
     fn with_max_pending_requests(self, limit: u32) -> Self;
 
     /// Limits the requests in progress; Envoy responds to further ones with 503. Default: 1,024.
     #[must_use]
+    #[doc(alias = "circuit_breakers")]
     fn with_max_requests(self, limit: u32) -> Self;
 
     /// Limits the retries in progress; further failed requests are not retried. Default: 3.
     #[must_use]
+    #[doc(alias = "circuit_breakers")]
     fn with_max_retries(self, limit: u32) -> Self;
 }
 

@@ -36,6 +36,7 @@ pub trait TrustedHopsExt: Sealed {
     /// # Ok::<(), std::net::AddrParseError>(())
     /// ```
     #[must_use]
+    #[doc(alias = "xff_num_trusted_hops", alias = "use_remote_address")]
     fn with_trusted_hops(self, hops: u32) -> Self;
 }
 

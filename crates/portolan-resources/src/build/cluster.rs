@@ -140,11 +140,16 @@ pub trait ClusterExt: Sized {
     ///
     /// Through TLS, a gRPC service also needs [`with_alpn(["h2"])`](super::UpstreamTlsExt::with_alpn).
     #[must_use]
+    #[doc(
+        alias = "http2_protocol_options",
+        alias = "typed_extension_protocol_options"
+    )]
     fn with_http2(self) -> Self;
 
     /// Uses HTTP/2 for the endpoints, and sends a ping on each connection every `interval`. Closes the connection if the
     /// endpoint does not respond within `timeout`. gRPC clients ignore it.
     #[must_use]
+    #[doc(alias = "connection_keepalive")]
     fn with_keepalive(self, interval: Duration, timeout: Duration) -> Self;
 
     /// Uses TLS for the endpoints, see [`upstream_tls`](super::upstream_tls). A cluster with the
@@ -153,6 +158,7 @@ pub trait ClusterExt: Sized {
     /// gRPC clients need [`grpc_upstream_tls`](super::grpc_upstream_tls), because they take certificates only from the providers in
     /// their bootstrap. They NACK the other contexts.
     #[must_use]
+    #[doc(alias = "transport_socket")]
     fn with_tls(self, tls: &UpstreamTlsContext) -> Self;
 
     /// Adds a health check, such as [`http_health_check`](super::http_health_check). gRPC clients ignore it.
@@ -162,6 +168,7 @@ pub trait ClusterExt: Sized {
     /// traffic, even if another service has taken over the address. If your registry is reliable, set the cluster's field
     /// `ignore_health_on_host_removal`, and Envoy drops a removed endpoint at once.
     #[must_use]
+    #[doc(alias = "health_checks")]
     fn with_health_check(self, check: HealthCheck) -> Self;
 
     /// Ejects endpoints whose responses are errors, see [`outlier_detection`](super::outlier_detection), and for gRPC clients
@@ -173,15 +180,18 @@ pub trait ClusterExt: Sized {
     ///
     /// `grpcio` and the other clients on gRPC's C core NACK it.
     #[must_use]
+    #[doc(alias = "lb_policy")]
     fn with_least_request(self) -> Self;
 
     /// Distributes requests by the weights of the localities. Envoy ignores these weights by default; gRPC clients always use them.
     #[must_use]
+    #[doc(alias = "locality_weighted_lb_config")]
     fn with_locality_weights(self) -> Self;
 
     /// Makes gRPC clients report the load of this cluster to the control plane. For Envoy, use
     /// [`BootstrapExt::with_load_reports`](super::BootstrapExt::with_load_reports).
     #[must_use]
+    #[doc(alias = "lrs_server")]
     fn with_load_reports(self) -> Self;
 }
 

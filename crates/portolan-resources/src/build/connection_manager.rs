@@ -51,6 +51,7 @@ pub trait HttpConnectionManagerExt: Sized {
     /// gRPC NACKs a listener with a filter that it lacks. Its clients lack all filters of this module, and its servers have only
     /// [`rbac`](super::rbac()).
     #[must_use]
+    #[doc(alias = "http_filters")]
     fn with_filter<M: Message + Name>(self, name: impl Into<String>, config: &M) -> Self;
 
     /// Adds an access log, such as a [`file_access_log`](super::file_access_log) or an [`Any`] with another one. gRPC ignores it.
@@ -61,12 +62,14 @@ pub trait HttpConnectionManagerExt: Sized {
     ///
     /// A change of the routes then updates the listener, which drains its connections.
     #[must_use]
+    #[doc(alias = "route_config")]
     fn with_inline_routes(self, routes: RouteConfiguration) -> Self;
 
     /// Requests the route configuration from `source` instead of ADS. Has no effect on inline routes.
     ///
     /// gRPC NACKs the services and files of this module, because it has only its ADS stream.
     #[must_use]
+    #[doc(alias = "rds", alias = "config_source")]
     fn with_route_source(self, source: ConfigSource) -> Self;
 }
 
@@ -106,6 +109,7 @@ pub trait HostPortExt: Sealed {
     ///
     /// To keep the port for backends and redirects, set `ignore_port_in_host_matching` of the route configuration instead.
     #[must_use]
+    #[doc(alias = "strip_any_host_port")]
     fn without_host_port(self) -> Self;
 }
 

@@ -33,14 +33,17 @@ pub fn cors_policy<S: Into<String>>(origins: impl IntoIterator<Item = S>) -> Cor
 pub trait CorsPolicyExt: Sized {
     /// Allows these methods, in addition to those that need no preflight request.
     #[must_use]
+    #[doc(alias = "allow_methods")]
     fn with_methods<S: AsRef<str>>(self, methods: impl IntoIterator<Item = S>) -> Self;
 
     /// Allows these request headers.
     #[must_use]
+    #[doc(alias = "allow_headers")]
     fn with_headers<S: AsRef<str>>(self, headers: impl IntoIterator<Item = S>) -> Self;
 
     /// Allows requests with cookies and other credentials.
     #[must_use]
+    #[doc(alias = "allow_credentials")]
     fn with_credentials(self) -> Self;
 }
 
@@ -65,6 +68,7 @@ impl CorsPolicyExt for CorsPolicy {
 pub trait CorsResponseExt: Sealed {
     /// Lets scripts read these response headers, beside the few that browsers always expose. A CR, LF or NUL becomes a space.
     #[must_use]
+    #[doc(alias = "expose_headers")]
     fn with_exposed_headers<S: AsRef<str>>(self, headers: impl IntoIterator<Item = S>) -> Self;
 
     /// Lets browsers cache the result of a preflight request for this time, in whole seconds. Their default is 5 s.

@@ -88,6 +88,7 @@ pub trait LocalityExt: Sized {
     ///
     /// gRPC clients use it. Envoy does with [`ClusterExt::with_locality_weights`](super::ClusterExt::with_locality_weights).
     #[must_use]
+    #[doc(alias = "load_balancing_weight")]
     fn with_weight(self, weight: u32) -> Self;
 
     /// Sets the priority. 0 is the highest; clients use the next one when too few endpoints are healthy. Priorities
@@ -117,12 +118,14 @@ impl LocalityExt for LocalityLbEndpoints {
 pub trait EndpointHealthExt: Sealed {
     /// Adds endpoints that shut down. They finish their requests, and get no new ones while other endpoints are healthy.
     #[must_use]
+    #[doc(alias = "health_status")]
     fn with_draining(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
 
     /// Adds endpoints that fail your own health checks. Their share of the requests can move to the next priority.
     ///
     /// If less than half of the endpoints are healthy, Envoy by default sends requests to the unhealthy ones too.
     #[must_use]
+    #[doc(alias = "health_status")]
     fn with_unhealthy(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
 }
 

@@ -113,12 +113,14 @@ pub fn ext_authz_context<K: Into<String>, V: Into<String>>(
 pub trait AuthzHeadersExt: Sealed {
     /// Also sends these request headers to an HTTP service, such as `cookie`. A gRPC service then gets only these instead of all.
     #[must_use]
+    #[doc(alias = "allowed_headers")]
     fn with_headers_to_service<S: AsRef<str>>(self, names: impl IntoIterator<Item = S>) -> Self;
 
     /// Copies these headers from the response of an HTTP service into the allowed request. It has no effect for a gRPC service.
     ///
     /// The service must always set them, because the backend otherwise gets the value that the client sent.
     #[must_use]
+    #[doc(alias = "allowed_upstream_headers")]
     fn with_headers_to_backend<S: AsRef<str>>(self, names: impl IntoIterator<Item = S>) -> Self;
 }
 

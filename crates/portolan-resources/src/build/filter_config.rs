@@ -18,10 +18,12 @@ pub trait FilterConfigExt: Sized {
     /// Overrides the configuration of the filter `name`. Some filters have a separate message for this. `config` can also
     /// be an [`Any`].
     #[must_use]
+    #[doc(alias = "typed_per_filter_config")]
     fn with_filter_config<M: Message + Name>(self, name: impl Into<String>, config: &M) -> Self;
 
     /// Disables the filter `name`.
     #[must_use]
+    #[doc(alias = "disabled")]
     fn without_filter(self, name: impl Into<String>) -> Self {
         let disabled = FilterConfig {
             disabled: true,

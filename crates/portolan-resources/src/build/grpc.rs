@@ -42,6 +42,10 @@ pub trait GrpcServerExt: Sealed {
     ///
     /// # Errors
     /// The listener is not one for a server, such as an [`api_listener`](super::api_listener), or the provider's name is empty.
+    #[doc(
+        alias = "tls_certificate_provider_instance",
+        alias = "ca_certificate_provider_instance"
+    )]
     fn with_mutual_tls(self, provider: impl Into<String>) -> Result<Self, InvalidSetting>;
 
     /// Adds an HTTP filter behind the other ones, and before the router.
@@ -51,6 +55,7 @@ pub trait GrpcServerExt: Sealed {
     ///
     /// # Errors
     /// The listener is not one for a server, such as an [`api_listener`](super::api_listener).
+    #[doc(alias = "http_filters")]
     fn with_http_filter<M: Message + Name>(
         self,
         name: impl Into<String>,

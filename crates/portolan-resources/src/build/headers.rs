@@ -10,7 +10,8 @@ use super::sealed::Sealed;
 ///
 /// **Each value is a format.** It can have command operators such as `%DOWNSTREAM_REMOTE_ADDRESS%`, so write `%%` for a percent sign.
 /// To append a value, or to set one that someone else wrote, use [`LiteralHeadersExt`]. Commands can read the proxy's environment,
-/// and doubling each `%` does not disable all of them.
+/// and doubling each `%` does not disable all of them. If rustc cannot find a literal setter and suggests one of these, import
+/// [`all_setters`](super::all_setters) instead.
 ///
 /// A name is text. In the name of a response header, a colon, a space or a control character is percent-encoded, so that it cannot
 /// set another header.
@@ -35,18 +36,22 @@ pub trait HeadersExt: Sealed {
     /// Sets a header of the request to the backend. `value` is a format. The backend never sees a value that the client sent, even
     /// if `value` is empty.
     #[must_use]
+    #[doc(alias = "request_headers_to_add")]
     fn with_request_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
 
     /// Removes a header from the request to the backend.
     #[must_use]
+    #[doc(alias = "request_headers_to_remove")]
     fn without_request_header(self, name: impl Into<String>) -> Self;
 
     /// Sets a header of the response, and replaces the values that the backend sent. `value` is a format.
     #[must_use]
+    #[doc(alias = "response_headers_to_add")]
     fn with_response_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
 
     /// Removes a header from the response.
     #[must_use]
+    #[doc(alias = "response_headers_to_remove")]
     fn without_response_header(self, name: impl Into<String>) -> Self;
 }
 
@@ -62,18 +67,22 @@ pub trait HeadersExt: Sealed {
 pub trait LiteralHeadersExt: Sealed {
     /// Sets a header of the request to the backend, and replaces the values that the client sent.
     #[must_use]
+    #[doc(alias = "request_headers_to_add")]
     fn with_literal_request_header(self, name: impl Into<String>, value: impl AsRef<str>) -> Self;
 
     /// Sets a header of the response, and replaces the values that the backend sent.
     #[must_use]
+    #[doc(alias = "response_headers_to_add")]
     fn with_literal_response_header(self, name: impl Into<String>, value: impl AsRef<str>) -> Self;
 
     /// Adds a value to a header of the request, behind those that the client sent.
     #[must_use]
+    #[doc(alias = "request_headers_to_add", alias = "append_action")]
     fn with_appended_request_header(self, name: impl Into<String>, value: impl AsRef<str>) -> Self;
 
     /// Adds a value to a header of the response, behind those that the backend sent.
     #[must_use]
+    #[doc(alias = "response_headers_to_add", alias = "append_action")]
     fn with_appended_response_header(self, name: impl Into<String>, value: impl AsRef<str>)
     -> Self;
 }

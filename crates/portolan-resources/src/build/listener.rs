@@ -129,11 +129,13 @@ pub fn http_filter_chain(manager: &HttpConnectionManager) -> FilterChain {
 pub trait FilterChainExt: Sized {
     /// Terminates TLS, see [`downstream_tls`](super::downstream_tls).
     #[must_use]
+    #[doc(alias = "transport_socket")]
     fn with_tls(self, tls: &DownstreamTlsContext) -> Self;
 
     /// Matches only TLS connections for these server names. `*.example.com` matches all subdomains. An empty list removes
     /// the condition.
     #[must_use]
+    #[doc(alias = "filter_chain_match")]
     fn with_server_names<S: Into<String>>(self, names: impl IntoIterator<Item = S>) -> Self;
 }
 

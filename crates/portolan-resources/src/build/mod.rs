@@ -1,7 +1,7 @@
 //! Short builders for common resources. The [table below](#from-task-to-call) leads from a task to its call.
 //!
 //! Each function returns an ordinary message of Envoy's API, so you can set its other fields. The traits in this module,
-//! such as [`ClusterExt`], add setters to these messages; [`setters`] imports them, and [`gateway`], [`tcp`] and [`grpc`] have further ones. Resources refer to each other
+//! such as [`ClusterExt`], add setters to these messages; [`all_setters`] imports them all. Resources refer to each other
 //! through ADS, unless you pass another `ConfigSource`. Only [`route_configuration_from`] and [`vhds_host`] return an encoded resource.
 //!
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
@@ -156,7 +156,27 @@ pub use tls::{
 pub use udp::udp_listener;
 pub use vhds::{vhds_host, vhds_route_configuration};
 
-/// The setters of this module, for a glob import. Those of [`gateway`], [`tcp`] and [`grpc`] have imports of their own.
+/// Every builder trait in one glob import: [`setters`], [`gateway`], [`tcp`] and [`grpc`].
+///
+/// ```
+/// use portolan_resources::build;
+/// use portolan_resources::build::all_setters::*;
+///
+/// let route = build::prefix_route("/", "web").with_literal_request_header("x-discount", "10%");
+/// let cluster = build::eds_cluster("web").with_http2().with_proxy_protocol(ProxyProtocolVersion::V2);
+/// let listener = build::grpc_server_listener("0.0.0.0:50051".parse()?).with_mutual_tls("mesh")?;
+/// # drop((route, cluster, listener));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// Later releases add their traits here. If you define extension traits for Envoy's messages, a new setter can collide with one of
+/// your methods; import the individual modules to avoid that.
+pub mod all_setters {
+    #[doc(no_inline)]
+    pub use super::{gateway::*, grpc::*, setters::*, tcp::*};
+}
+
+/// The basic setters, which the prelude also imports. [`all_setters`] adds those of [`gateway`], [`tcp`] and [`grpc`].
 pub mod setters {
     pub use super::{
         AuthorityExt as _, BootstrapExt as _, CircuitBreakerExt as _, ClusterExt as _,

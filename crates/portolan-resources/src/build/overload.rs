@@ -19,6 +19,7 @@ pub trait OverloadExt: Sealed {
     /// At 95 % of `heap_bytes`, Envoy returns free memory to the system, and at 98 % it responds to new requests with 503. It
     /// accepts at most `connections` on all listeners together. Envoy rejects 0 for both.
     #[must_use]
+    #[doc(alias = "overload_manager")]
     fn with_overload_limits(self, heap_bytes: u64, connections: u32) -> Self;
 }
 

@@ -157,6 +157,7 @@ pub trait RbacPolicyExt: Sized {
     /// [`http_connection_manager`](super::http_connection_manager). Before Envoy 1.39.1, `/public/..;/admin` passes it, and
     /// some backends read that as `/admin`.
     #[must_use]
+    #[doc(alias = "permissions", alias = "url_path")]
     fn with_path_prefixes<S: Into<String>>(self, prefixes: impl IntoIterator<Item = S>) -> Self;
 }
 

@@ -137,6 +137,7 @@ pub trait RouteExt: Sized {
     /// Matches only requests that have this header with exactly this value. To send a header, see
     /// [`HeadersExt`](super::HeadersExt).
     #[must_use]
+    #[doc(alias = "headers")]
     fn with_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
 
     /// Sets the time for the complete response, retries included. Envoy's default is 15 s; zero disables the timeout.
@@ -150,6 +151,7 @@ pub trait RouteExt: Sized {
 
     /// Retries failed requests, see [`retry_policy`].
     #[must_use]
+    #[doc(alias = "retry_policy")]
     fn with_retries(self, policy: RetryPolicy) -> Self;
 
     /// Replaces the matched prefix of the path before the request is forwarded. gRPC clients send the path unchanged.
@@ -168,6 +170,7 @@ pub trait RouteExt: Sized {
     /// [`global_rate_limit`](super::global_rate_limit). Each call adds a descriptor. The request is allowed if the service
     /// allows all of them. gRPC clients ignore it.
     #[must_use]
+    #[doc(alias = "rate_limits")]
     fn with_rate_limit(self, entries: impl IntoIterator<Item = LimitEntry>) -> Self;
 }
 

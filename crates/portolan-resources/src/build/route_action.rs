@@ -49,6 +49,7 @@ pub trait RouteActionExt: Sealed {
     ///
     /// The upgrade passes the same filters as any request. The cluster must use HTTP/1.1. gRPC clients ignore it.
     #[must_use]
+    #[doc(alias = "upgrade_configs")]
     fn with_websockets(self) -> Self;
 
     /// Limits the whole time of a request or call on a forwarding route. Zero disables the limit.
@@ -61,10 +62,12 @@ pub trait RouteActionExt: Sealed {
 
     /// Replaces the whole path of a redirect. The query stays, unless `path` has one.
     #[must_use]
+    #[doc(alias = "path_redirect")]
     fn with_redirect_path(self, path: impl Into<String>) -> Self;
 
     /// Redirects with the status 302 instead of 301, so that browsers do not store the redirect.
     #[must_use]
+    #[doc(alias = "response_code")]
     fn with_temporary_redirect(self) -> Self;
 }
 

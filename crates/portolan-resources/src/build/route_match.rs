@@ -30,16 +30,19 @@ pub trait RouteMatchExt: Sealed {
     /// Slashes at the end of `prefix` are ignored, so `/` matches every path. Envoy NACKs a prefix with `?` or `#`. gRPC clients
     /// NACK each prefix but `/`.
     #[must_use]
+    #[doc(alias = "path_separated_prefix")]
     fn with_path_segments(self, prefix: impl Into<String>) -> Self;
 
     /// Matches the paths that this RE2 expression matches as a whole.
     ///
     /// By default, Envoy NACKs an expression whose program has more than 100 instructions.
     #[must_use]
+    #[doc(alias = "safe_regex")]
     fn with_path_regex(self, regex: impl Into<String>) -> Self;
 
     /// Matches only requests that have this header with a value that this RE2 expression matches as a whole.
     #[must_use]
+    #[doc(alias = "safe_regex")]
     fn with_header_regex(self, name: impl Into<String>, regex: impl Into<String>) -> Self;
 }
 

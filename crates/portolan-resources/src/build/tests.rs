@@ -5,8 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use super::gateway::*;
-use super::setters::*;
+use super::all_setters::*;
 use super::{InvalidSetting, Redirect};
 use crate::build;
 

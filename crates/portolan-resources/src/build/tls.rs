@@ -149,12 +149,17 @@ pub trait DownstreamTlsExt: Sized {
     /// Envoy merges the secret into these restrictions. **If both list names or pins, a client needs to match only one of the lists.**
     /// A CRL or depth limit in the secret replaces yours. A [`trusted_ca`](super::trusted_ca) secret sets none of these.
     #[must_use]
+    #[doc(
+        alias = "require_client_certificate",
+        alias = "validation_context_sds_secret_config"
+    )]
     fn with_client_ca(self, ca: impl Into<String>) -> Self;
 
     /// Offers these protocols, the preferred one first. Clients use HTTP/2 only if it contains `h2`.
     ///
     /// So gRPC through TLS needs `with_alpn(["h2"])`. Add `http/1.1` for other clients.
     #[must_use]
+    #[doc(alias = "alpn_protocols")]
     fn with_alpn<S: Into<String>>(self, protocols: impl IntoIterator<Item = S>) -> Self;
 }
 
@@ -192,6 +197,7 @@ pub trait SecretSourceExt: Sealed {
     /// Call it last. It changes the secrets that the context names so far: the certificates, the authority for clients, and the
     /// keys for session tickets. A later [`with_client_ca`](DownstreamTlsExt::with_client_ca) requests the authority from ADS.
     #[must_use]
+    #[doc(alias = "sds_config")]
     fn with_secret_source(self, source: ConfigSource) -> Self;
 }
 
@@ -213,11 +219,13 @@ impl SecretSourceExt for DownstreamTlsContext {
 pub trait UpstreamTlsExt: Sized {
     /// Authenticates with the certificate in the secret `certificate`. It has the same source as the other secrets.
     #[must_use]
+    #[doc(alias = "tls_certificate_sds_secret_configs")]
     fn with_client_certificate(self, certificate: impl Into<String>) -> Self;
 
     /// Authenticates with the certificate and the key in these files on the client. Envoy reads them only when it creates
     /// the cluster.
     #[must_use]
+    #[doc(alias = "tls_certificates")]
     fn with_client_certificate_files(
         self,
         chain: impl Into<String>,
@@ -226,11 +234,13 @@ pub trait UpstreamTlsExt: Sized {
 
     /// Requests the secrets from `source` instead of ADS. Has no effect while the context refers to no secret.
     #[must_use]
+    #[doc(alias = "sds_config")]
     fn with_secret_source(self, source: ConfigSource) -> Self;
 
     /// Offers these protocols, the preferred one first. Many servers require `h2` for HTTP/2, so use
     /// `with_alpn(["h2"])` for gRPC.
     #[must_use]
+    #[doc(alias = "alpn_protocols")]
     fn with_alpn<S: Into<String>>(self, protocols: impl IntoIterator<Item = S>) -> Self;
 }
 

@@ -15,11 +15,13 @@ use crate::build::sealed::Sealed;
 pub trait HashBalancerExt: Sealed {
     /// Chooses the endpoint on a hash ring, so a change of the endpoints moves few sessions. gRPC clients accept it.
     #[must_use]
+    #[doc(alias = "lb_policy")]
     fn with_ring_hash(self) -> Self;
 
     /// Chooses the endpoint in a Maglev table. It spreads sessions more evenly than a ring, but a change of the endpoints moves more
     /// of them. gRPC clients NACK it.
     #[must_use]
+    #[doc(alias = "lb_policy")]
     fn with_maglev(self) -> Self;
 }
 
@@ -41,6 +43,7 @@ pub trait TlsVersionExt: Sealed {
     ///
     /// gRPC clients NACK it, and do not need it.
     #[must_use]
+    #[doc(alias = "tls_maximum_protocol_version")]
     fn with_tls_1_3(self) -> Self;
 }
 
@@ -60,6 +63,7 @@ pub trait HealthHostExt: Sealed {
     ///
     /// It has no effect on a TCP check. gRPC clients ignore health checks.
     #[must_use]
+    #[doc(alias = "authority")]
     fn with_host(self, host: impl Into<String>) -> Self;
 }
 

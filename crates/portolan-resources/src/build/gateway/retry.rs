@@ -26,6 +26,7 @@ pub trait RetryPolicyExt: Sealed {
     ///
     /// # Errors
     /// A code is not from 400 to 599.
+    #[doc(alias = "retriable_status_codes")]
     fn with_status_codes(
         self,
         codes: impl IntoIterator<Item = u16>,
@@ -37,6 +38,7 @@ pub trait RetryPolicyExt: Sealed {
     /// 504. It ignores zero, and a time that is not below the route's [`with_timeout`](crate::build::RouteExt::with_timeout).
     /// That is 15 s by default, so a longer try needs both.
     #[must_use]
+    #[doc(alias = "per_try_timeout")]
     fn with_try_timeout(self, timeout: Duration) -> Self;
 
     /// Waits for a random time before each retry. Its limit starts at `first`, and doubles up to `longest`.
@@ -45,11 +47,13 @@ pub trait RetryPolicyExt: Sealed {
     ///
     /// # Errors
     /// `first` is below 1 ms, or above `longest`.
+    #[doc(alias = "retry_back_off")]
     fn with_back_off(self, first: Duration, longest: Duration) -> Result<Self, InvalidSetting>;
 
     /// Sends a retry to an endpoint that the request has not tried. If the balancer offers none in 20 further choices, Envoy takes
     /// the last one. gRPC clients ignore it.
     #[must_use]
+    #[doc(alias = "retry_host_predicate")]
     fn with_other_host(self) -> Self;
 }
 

@@ -39,12 +39,14 @@ pub trait HttpRouteExt: Sealed {
     ///
     /// Envoy does not decode the query, so `a%20b` differs from `a+b`. gRPC clients skip the route.
     #[must_use]
+    #[doc(alias = "query_parameters")]
     fn with_query(self, name: impl Into<String>, value: impl Into<String>) -> Self;
 
     /// Like [`with_query`](Self::with_query), for a value that this RE2 expression matches as a whole.
     ///
     /// By default, Envoy NACKs an expression whose program has more than 100 instructions. gRPC clients skip the route.
     #[must_use]
+    #[doc(alias = "query_parameters")]
     fn with_query_regex(self, name: impl Into<String>, regex: impl Into<String>) -> Self;
 
     /// Matches the paths that start with the whole segments `prefix`, and replaces these, in a forwarding route or a redirect.
@@ -67,6 +69,7 @@ pub trait HttpRouteExt: Sealed {
     /// # Errors
     /// As for [`with_replaced_path`](Self::with_replaced_path). Also if the route already matches an exact path, a regex, or a
     /// prefix other than `/` and `prefix`.
+    #[doc(alias = "prefix_rewrite", alias = "regex_rewrite")]
     fn with_replaced_prefix(
         self,
         prefix: impl AsRef<str>,
@@ -82,12 +85,14 @@ pub trait HttpRouteExt: Sealed {
     /// # Errors
     /// The route neither forwards nor redirects. Or the path does not start with a slash, or has `?`, `#`, a space, or a character
     /// outside printable ASCII.
+    #[doc(alias = "regex_rewrite")]
     fn with_replaced_path(self, path: impl AsRef<str>) -> Result<Self, InvalidSetting>;
 
     /// Sets the `Host` that the backend receives. An empty text keeps the client's. gRPC clients ignore it.
     ///
     /// It has no effect on a route that does not forward. For a redirect, see [`Redirect`](crate::build::Redirect).
     #[must_use]
+    #[doc(alias = "host_rewrite_literal")]
     fn with_host_rewrite(self, host: impl Into<String>) -> Self;
 
     /// Sends a copy of `percent` of the requests to `cluster`, and discards its responses. Each call adds a mirror.
@@ -97,6 +102,7 @@ pub trait HttpRouteExt: Sealed {
     ///
     /// # Errors
     /// `percent` is not from 0 to 100, or the route does not forward.
+    #[doc(alias = "request_mirror_policies")]
     fn with_mirror(self, cluster: impl Into<String>, percent: f64) -> Result<Self, InvalidSetting>;
 
     /// Sends the requests with the same value of this cookie to the same endpoint. It needs [ring hash or Maglev](Self#affinity).
@@ -106,6 +112,7 @@ pub trait HttpRouteExt: Sealed {
     ///
     /// # Errors
     /// The name is empty, or has a character that RFC 6265 forbids there, such as a space, `=` or `;`.
+    #[doc(alias = "hash_policy")]
     fn with_cookie_affinity(
         self,
         name: impl Into<String>,
@@ -116,6 +123,7 @@ pub trait HttpRouteExt: Sealed {
     ///
     /// gRPC clients accept it.
     #[must_use]
+    #[doc(alias = "hash_policy")]
     fn with_header_affinity(self, name: impl Into<String>) -> Self;
 
     /// Sends the requests from the same IP address to the same endpoint. It needs [ring hash or Maglev](Self#affinity).
@@ -123,6 +131,7 @@ pub trait HttpRouteExt: Sealed {
     /// [`with_trusted_hops`](crate::build::TrustedHopsExt::with_trusted_hops) decides which address is the client's. gRPC clients
     /// ignore it.
     #[must_use]
+    #[doc(alias = "hash_policy")]
     fn with_address_affinity(self) -> Self;
 }
 

@@ -18,6 +18,7 @@ pub trait TracingExt: Sealed {
     ///
     /// # Errors
     /// `percent` is not from 0 to 100.
+    #[doc(alias = "tracing", alias = "random_sampling")]
     fn with_open_telemetry(
         self,
         collector: impl Into<String>,
