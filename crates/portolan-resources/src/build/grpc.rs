@@ -51,7 +51,10 @@ pub trait GrpcServerExt: Sealed {
     /// Adds an HTTP filter behind the other ones, and before the router.
     ///
     /// Of the builders' filters, gRPC servers have only [`rbac`](super::rbac()), and NACK a listener with another one. A denied call fails
-    /// with `PERMISSION_DENIED`. The path of a call is `/package.Service/Method`. New rules apply to new calls, and open streams continue.
+    /// with `PERMISSION_DENIED`. The path of a call is `/package.Service/Method`.
+    ///
+    /// Any change to the listener drains the server's connections. New calls use the new rules. Open streams keep the old ones until the
+    /// server ends them after its drain grace time, ten minutes by default (gRFC A36).
     ///
     /// # Errors
     /// The listener is not one for a server, such as an [`api_listener`](super::api_listener).

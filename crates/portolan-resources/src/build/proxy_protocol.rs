@@ -57,6 +57,9 @@ pub trait ClusterProxyProtocolExt: Sealed {
     /// The header precedes the TLS handshake, whether you call [`with_tls`](super::ClusterExt::with_tls) before or after this
     /// setter. It also precedes the sockets that the cluster has in `transport_socket_matches` so far.
     ///
+    /// A later patch that gives `transport_socket` a TLS `@type` replaces the whole socket, which drops both the header and your earlier
+    /// TLS settings. Patch the TLS context before you pass it to `with_tls`.
+    ///
     /// An endpoint that does not expect the header reads it as data from the client. HTTP clients no longer share the connections
     /// to an endpoint, so prefer `x-forwarded-for` for them. gRPC clients NACK it, and UDP datagrams get no header.
     #[must_use]

@@ -11,6 +11,7 @@ use portolan_types::envoy::r#type::matcher::v3::{PathMatcher, path_matcher};
 use super::text::{exactly, with_prefix};
 
 /// An HTTP filter that responds with 403 to requests that no policy allows. Each policy has a name.
+/// `rbac::<&str>([])` denies all requests.
 ///
 /// The rules are part of the listener. After a change, open connections keep the old rules until Envoy's drain time has passed. For
 /// rules that you revoke, use [`rbac_per_route`].
@@ -74,11 +75,14 @@ pub fn authenticated(name: impl Into<String>) -> Principal {
     }))
 }
 
-/// Clients in a range of IP addresses. A client cannot enter the range by sending a header.
+/// Clients in a range of IP addresses. By default, a client cannot enter the range by sending a header.
 ///
 /// In a filter of a connection manager, [`http_filter_chain`](super::http_filter_chain) makes it match the address of the
 /// connection (`direct_remote_ip`). Behind a load balancer, that is the address of the load balancer, so set
 /// [trusted hops](super::TrustedHopsExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`).
+///
+/// **Setting `use_remote_address` or `xff_num_trusted_hops` yourself, for example in a patch, also selects the forwarded address.** With
+/// `use_remote_address: false` or any trusted hop, a client that reaches Envoy directly can pass with a forged `x-forwarded-for`.
 ///
 /// In other places, such as the override of a route, the builders do not know the trusted hops. The principal then matches only if
 /// both the address of the connection and the forwarded address are in the range. To deny a range there, or to allow one behind a

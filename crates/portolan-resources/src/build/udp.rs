@@ -17,6 +17,8 @@ use super::{listener, listener_filter};
 /// **A cluster has at most 1,024 sessions, and Envoy drops the datagrams of further clients.** DNS clients use a new port for each
 /// query, so raise [`with_max_connections`](super::CircuitBreakerExt::with_max_connections) for them.
 ///
+/// Envoy drops datagrams above 1,500 bytes unless you [raise the limit](super#from-task-to-patch).
+///
 /// Envoy logs a warning that the proxy's `matcher` is a work in progress. The only other field for the cluster is deprecated.
 #[must_use]
 pub fn udp_listener(
