@@ -52,6 +52,9 @@ pub(crate) enum ReplyReason {
     /// The name is the prefix of the virtual hosts of a route configuration that was sent. The reply has these hosts, or else
     /// reports the prefix as removed.
     NewPrefix,
+    /// The name is a LEDS collection that another cluster starts to watch (C-461). The reply has its members, or else reports it as
+    /// removed, because the cluster also waits for an empty collection.
+    NewWatcher,
 }
 
 impl PendingReplies {
@@ -164,7 +167,10 @@ impl PendingReplies {
 
     /// Adds a name. A reply to the client's own request takes precedence over a resend.
     pub(crate) fn add(&mut self, name: Name, reason: ReplyReason) {
-        let is_resend = matches!(reason, ReplyReason::NackRetry | ReplyReason::Resend);
+        let is_resend = matches!(
+            reason,
+            ReplyReason::NackRetry | ReplyReason::Resend | ReplyReason::NewWatcher
+        );
         match self.names.entry(name) {
             Entry::Vacant(entry) => {
                 self.bytes += entry.key().len();

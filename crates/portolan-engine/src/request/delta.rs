@@ -111,7 +111,7 @@ impl Client {
         let has_parent = self.stream.config.types().iter().any(is_parent);
         let is_before_parent =
             has_parent && !self.types.iter().any(|s| is_parent(&s.resource_type));
-        if is_before_parent {
+        if is_before_parent || self.may_await_members(at) {
             EarlyNames::All
         } else {
             early

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use portolan_core::{Name, Resource, ResourceSet, Selection};
 
+use super::resend_members::Attempt;
 use super::sotw_secrets::complete;
 use super::turn::Turn;
 use super::{Payload, reports_removals, resource_errors};
@@ -61,6 +62,7 @@ impl Turn {
         let fits = |payload: &Payload| payload.encoded_len(encoding) <= max;
         let (names, payload) = state.next_group(set, fits)?;
         state.in_flight.begin_parts();
+        client.resend_members(at, &payload.resources, Attempt::AfterNack);
         let response = client.send(at, payload, self, now);
         let suspects = &mut client.types[at].nacked.suspects;
         suspects.sent(&names, response.nonce);

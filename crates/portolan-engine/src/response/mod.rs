@@ -6,7 +6,7 @@
 //! | choosing the next type | `turn`, `paced_changes` |
 //! | comparing the publication with the delivered resources | `diff`, `lookups` |
 //! | composing the response of a type | `compose`, which calls `full_state` or `partial` and returns an `outcome` with a `payload`; `sotw_secrets`, `resource_errors` |
-//! | re-sending unchanged resources | `resend_endpoints`, `resend_hosts`, `resend_for_config_source`, `resend_resumed`; for TTLs `refresh`, for `endpoint_stale_after` `renew_leases` |
+//! | re-sending unchanged resources | `resend_endpoints`, `resend_members`, `resend_hosts`, `resend_for_config_source`, `resend_resumed`; for TTLs `refresh`, for `endpoint_stale_after` `renew_leases` |
 //! | responses after a NACK | `find_invalid`, `send_confirmations`, `send_nack_marks` |
 //! | answering a reconnect without changes | `send_empty_replies` |
 //! | splitting a large response | `split`, `chunks`, `encoding` |
@@ -32,6 +32,7 @@ mod renew_leases;
 mod resend_endpoints;
 mod resend_for_config_source;
 mod resend_hosts;
+mod resend_members;
 mod resend_resumed;
 mod resource_errors;
 mod respell;

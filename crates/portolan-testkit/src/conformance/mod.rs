@@ -75,6 +75,7 @@
 //! | words | refers to |
 //! |---|---|
 //! | `CDS a{}`, `a{eds=s}`, `a{sds=x}`, `a{to=m1 to=m2}`, `a{eds=a health-check}` | no endpoints; those of `s`; a secret; the members of an aggregate cluster; endpoints, which the cluster checks for health before it is ready |
+//! | `EDS a{leds=xdstp://a/t/c/*}` | a collection of endpoints |
 //! | `LDS l{rds=r}`, `l{to=a}`, `l{ecds=e sds=x}` | a route configuration; a cluster without RDS; an extension configuration and a secret |
 //! | `SRDS s{rds=r}`, `RDS r{to=a to=b}`, `r{vhds=r/}`, `VHDS r/h{on-demand to=a}` | a route configuration; clusters; virtual hosts; a cluster |
 //!
@@ -141,6 +142,7 @@ const FILES: [(&str, &str); 28] = files![
     "warm.txt",
     "warm_parents.txt",
     "warm_moves.txt",
+    "warm_members.txt",
     "noexist.txt",
     "tp1.txt",
     "tp1_globs.txt",

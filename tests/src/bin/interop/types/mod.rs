@@ -4,6 +4,7 @@ mod config_source;
 mod extension;
 mod late_endpoints;
 mod load_report;
+mod locality_endpoints;
 mod mixed_nack;
 mod neighbour;
 mod never_warm;
@@ -67,6 +68,7 @@ pub(crate) const PROMPT_CHECKS: &[Row] = &[
     ("VHDS", ALL_DELTA, |s| Box::pin(virtual_host::check(s))),
     ("VHDS by alias", DELTA_MUXES, |s| Box::pin(virtual_host::check_aliases(s))),
     ("VHDS resolved", DELTA_MUXES, |s| Box::pin(virtual_host::check_resolved(s))),
+    ("LEDS", ALL_DELTA, |s| Box::pin(locality_endpoints::check(s))),
     ("ODCDS", ALL_DELTA, |s| Box::pin(on_demand_cluster::check(s))),
     ("ODCDS with claims as subscriptions", ALL_DELTA, |s| Box::pin(on_demand_cluster::check(s.with_claims_as_subscriptions()))),
     ("VHDS with claims as subscriptions", ALL_DELTA, |s| Box::pin(virtual_host::check(s.with_claims_as_subscriptions()))),
