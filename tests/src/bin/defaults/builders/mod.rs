@@ -2,6 +2,7 @@
 
 mod authentication;
 mod backends;
+mod grpc_services;
 mod headers;
 mod paths;
 mod proxy;
@@ -33,6 +34,7 @@ pub(crate) fn add(runner: &mut Runner, envoy: &'static Path) {
     runner.add("builders: the host of a health check", async || backends::health_host(envoy).await);
     runner.add("builders: JWT for each route", async || authentication::jwt(envoy).await);
     runner.add("builders: authorization over HTTP", async || authentication::http_service(envoy).await);
+    runner.add("builders: gRPC services whose cluster name is no authority", async || Box::pin(grpc_services::run(envoy)).await);
     runner.add("builders: the PROXY protocol", async || transport::proxy_protocol(envoy).await);
     runner.add("builders: rules behind the PROXY protocol", async || transport::rules(envoy).await);
     runner.add("builders: UDP", async || transport::udp(envoy).await);

@@ -4,11 +4,13 @@ use portolan_tests::{TestError, ensure};
 
 const PAGE: &str = include_str!("../../../../../crates/portolan-resources/src/build/tasks.md");
 
-const CASES: [&str; 4] = [
+const CASES: [&str; 6] = [
+    include_str!("access.rs"),
     include_str!("clusters.rs"),
     include_str!("filters.rs"),
     include_str!("listeners.rs"),
     include_str!("tcp.rs"),
+    include_str!("udp.rs"),
 ];
 
 /// The text of the line whose task starts with these words, up to its first punctuation.
