@@ -48,6 +48,8 @@ pub struct Identities {
 
 pub fn translate(service: &Service, zone: &str, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     // A server listens only while it has a listener, so it needs one before it can become ready.
+    // These servers share a host, so each needs its own port and listener. With one server per pod, publish a single
+    // listener for `0.0.0.0:PORT` instead: denials and rollbacks then cannot keep new servers closed.
     for server in service.servers.iter().filter(|server| server.zone == zone) {
         out.add(&server_listener(service, server)?)?;
     }
