@@ -122,7 +122,7 @@ macro_rules! files {
     };
 }
 
-const FILES: [(&str, &str); 28] = files![
+const FILES: [(&str, &str); 29] = files![
     "stream.txt",
     "types.txt",
     "sub.txt",
