@@ -173,7 +173,11 @@ impl Admin {
         mut self,
         replicas: impl Fn() -> Vec<Replica> + Send + Sync + 'static,
     ) -> Self {
-        self.replicas = Replicas(Arc::new(replicas));
+        self.replicas = Replicas(Arc::new(move || {
+            // The request must fail. With an empty list, a command would report success for a part of the fleet.
+            crate::panics::contain("the replica list", &replicas)
+                .unwrap_or_else(|| std::panic::resume_unwind(Box::new("the replica list panicked")))
+        }));
         self
     }
 

@@ -33,6 +33,7 @@ mod http_server;
 mod nack;
 mod node;
 mod page;
+mod panics;
 mod progress;
 mod query;
 mod read_access;

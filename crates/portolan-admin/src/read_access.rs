@@ -63,7 +63,9 @@ impl Operators {
                 let is_known = peer.identity().is_some() || !peer.certificates().is_empty();
                 !is_known && !has_client_certificate(extensions)
             }
-            Self::Chosen(is_operator) => is_operator(&peer),
+            Self::Chosen(is_operator) => {
+                crate::panics::contain("the operator check", || is_operator(&peer)).unwrap_or(false)
+            }
         }
     }
 }

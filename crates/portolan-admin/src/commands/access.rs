@@ -6,7 +6,6 @@ use std::sync::Arc;
 use http::request::Parts;
 use http::{Extensions, HeaderMap, header};
 use portolan_core::Peer;
-use portolan_core::internal::catch_panic;
 
 use super::request::{Arguments, Command};
 use crate::Token;
@@ -58,10 +57,12 @@ impl Access {
     pub(super) fn author(&self, caller: &Caller<'_>) -> Result<Option<String>, Problem> {
         match self {
             Self::Token(_) => Ok(None),
-            Self::Hook(hook) => match catch_panic(|| hook(caller)) {
-                Ok(decision) => decision.map(Some).map_err(Problem::denied),
-                Err(_) => Err(Problem::denied("the authorization hook panicked")),
-            },
+            Self::Hook(hook) => {
+                match crate::panics::contain("the authorization hook", || hook(caller)) {
+                    Some(decision) => decision.map(Some).map_err(Problem::denied),
+                    None => Err(Problem::denied("the authorization hook panicked")),
+                }
+            }
         }
     }
 }

@@ -60,6 +60,9 @@ impl ReportLog {
                 "the published snapshot has inconsistent resources"
             );
         }
+        if let Outcome::Panicked { stage, message } = outcome {
+            self.panicked(now, &format!("a {stage}"), message);
+        }
         match outcome {
             Outcome::Published { .. } => {
                 if let Some(suppressed) = self.published.next_line(now) {
@@ -151,7 +154,7 @@ impl ReportLog {
         }
     }
 
-    pub(super) fn panicked(&mut self, now: Duration, code: &'static str, message: &str) {
+    pub(super) fn panicked(&mut self, now: Duration, code: &str, message: &str) {
         if let Some(suppressed) = self.panicked.next_line_for(message, now) {
             tracing::error!(
                 panic = LogLimit::cut(message),

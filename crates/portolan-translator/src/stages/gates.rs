@@ -135,7 +135,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                     denied.lacks_verdict |= !error.has_verdict();
                     return;
                 }
-                Err(_) => return,
+                Err(panic) => return crate::hook_log::panicked("a gate", &panic),
             }
         }
         let mut diff = Vec::new();
@@ -158,7 +158,10 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
                     denied.lacks_verdict |= again.lacks_verdict;
                     break;
                 }
-                Err(_) => break,
+                Err(panic) => {
+                    crate::hook_log::panicked("a gate", &panic);
+                    break;
+                }
             }
         }
         if denied.mixed.is_none() {
