@@ -194,7 +194,11 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     };
     let mut builder = ControlPlane::builder(binding.clone(), translate)
         .with_checks(args.directory.proxies().publication_checks())
-        .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
+        .with_publish_loop(|publish_loop| {
+            publish_loop
+                .with_mass_deletion_guard(guard)
+                .with_last_good_in_source()
+        });
     if args.resend_after_restart || args.no_resend_after_restart {
         let resends_all = args.resend_after_restart;
         builder = builder.with_server(move |server| server.with_resend_after_restart(resends_all));
