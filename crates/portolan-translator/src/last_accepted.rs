@@ -17,8 +17,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use portolan_core::GroupKey;
-use portolan_core::internal::catch_panic;
 
+use crate::report::error_text::with_causes;
 use crate::{DeletionId, GateError, Revision};
 
 /// The last accepted model, and the last result of each group for which the loop has published a snapshot.
@@ -203,8 +203,7 @@ impl Denial {
             return Self::Deletion(id);
         }
         let mut hasher = DefaultHasher::new();
-        // The message comes from user code.
-        catch_panic(|| error.to_string()).hash(&mut hasher);
+        with_causes(error).hash(&mut hasher);
         Self::Error(hasher.finish())
     }
 }
