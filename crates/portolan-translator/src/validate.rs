@@ -13,8 +13,8 @@ use crate::{Closed, Outcome, PublishError, PublishReport, Publisher, Reports, Re
 impl<M: Send + Sync + 'static, G: GroupKey, D: 'static> Publisher<M, G, D> {
     /// Translates a model for these groups and runs all gates, but publishes nothing. The groups need no nodes.
     ///
-    /// [`publish`](Self::publish) translates only groups that have nodes or are registered. So at the start of a
-    /// program it returns `Ok` even if the translator fails for this model. Validate the model first:
+    /// Use it to reject an invalid change before it replaces the model. To check the first model at startup,
+    /// [register](Self::serve_group) your groups instead, which saves a translation.
     ///
     /// ```no_run
     /// # use portolan_translator::{PublishError, Publisher};

@@ -61,7 +61,8 @@ use self::long_list::SetAside;
 /// whether they come from setters or from a patch.
 ///
 /// **Patch a message after its setters.** A later setter can overwrite a field. A setter that repacks an `Any`, such as
-/// `with_edge_settings` of a listener, also loses the fields in it that the Rust type lacks.
+/// `with_edge_settings` of a listener, also loses the fields in it that the Rust type lacks. Restrictions on
+/// client certificates are the exception: patch them before `with_client_ca`, which keeps them.
 ///
 /// A patch checks the names and types of fields, and not their rules, such as a required field or a minimum. The checks of
 /// the feature `schema` do that for the finished resource.

@@ -226,11 +226,17 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     }
 
     /// Registers a group: the loop translates it even if it has no nodes.
+    ///
+    /// Call this before the first model, so that [`publish`](Self::publish) reports errors at startup and an idle
+    /// standby has a snapshot to fall back on. With a store, a registered group keeps its snapshot if the translator
+    /// fails after a restart.
     pub fn serve_group(&self, group: &G) {
         self.registrar.register(group, true);
     }
 
     /// Reverts [`serve_group`](Self::serve_group). The loop continues to translate the group while it has nodes.
+    ///
+    /// If the translator has only returned errors since a restart, this also deletes the group's stored snapshot.
     pub fn release_group(&self, group: &G) {
         self.registrar.register(group, false);
     }
