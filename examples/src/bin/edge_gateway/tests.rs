@@ -51,7 +51,8 @@ async fn a_client_cannot_forge_its_address_or_protocol() -> Result<(), BoxError>
 async fn a_private_service_needs_a_jwt_from_the_issuer() -> Result<(), BoxError> {
     let shop = Shop::start().await?;
     assert_eq!(shop.status("/orders").await?, 401);
-    assert_eq!(shop.status("/catalog/..%2Forders").await?, 400);
+    // Envoy redirects to the normalized path, and reqwest follows.
+    assert_eq!(shop.status("/catalog/..%2Forders").await?, 401);
     for forged in [jwt(DOMAIN, b"another key"), jwt("other.example", KEY)] {
         assert_eq!(
             shop.get("/orders")?
