@@ -109,7 +109,7 @@ fn another_member_of_a_oneof_replaces_content_only_if_the_patch_clears_it() {
         &[
             "at common_tls_context.validation_context (line 1, column 23)",
             "excludes validation_context_sds_secret_config",
-            "set it to null",
+            "set the excluded field to null",
         ],
     );
     let after = tls().with_yaml(
@@ -276,7 +276,7 @@ fn an_empty_value_in_yaml_is_an_error() {
     ] {
         assert_error(
             cluster().with_yaml(yaml),
-            &[&format!("at {path} (line 1,"), "write `null`"],
+            &[&format!("at {path} (line 1,"), "`null` to clear it"],
         );
     }
 }
