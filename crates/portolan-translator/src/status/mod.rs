@@ -1,5 +1,7 @@
 //! The problems of a loop, for the fleet page and the metrics.
 
+#[cfg(feature = "consistency")]
+mod advisories;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
 mod problem;
@@ -53,6 +55,14 @@ impl PublishStatus {
         self.0.findings(group)
     }
 
+    /// The report on the published snapshot of the group with this name, if it has advisories.
+    #[cfg(feature = "consistency")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn advisories(&self, group: &str) -> Option<Arc<portolan_consistency::Report>> {
+        self.0.advisories(group)
+    }
+
     /// The function and the key of the part that adds each resource of the group with this name. Empty unless the translator is
     /// tracked.
     #[doc(hidden)]
@@ -90,6 +100,9 @@ pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
 
     #[cfg(feature = "consistency")]
     fn findings(&self, group: &str) -> Findings;
+
+    #[cfg(feature = "consistency")]
+    fn advisories(&self, group: &str) -> Findings;
 }
 
 /// The state that the loop writes and a [`PublishStatus`] reads.
@@ -97,6 +110,8 @@ pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
 pub(crate) struct Board<G> {
     /// Only the groups with a problem or with findings.
     groups: Mutex<BTreeMap<G, Entry>>,
+    #[cfg(feature = "consistency")]
+    advisories: advisories::Advisories<G>,
     sources: Mutex<Vec<ShownFollower>>,
     /// It is only read from here.
     tracked: AssertUnwindSafe<Weak<Groups<G>>>,
@@ -121,6 +136,8 @@ impl<G: GroupKey> Board<G> {
     pub(crate) fn new(tracked: Option<&Arc<Groups<G>>>) -> Self {
         Self {
             groups: Mutex::default(),
+            #[cfg(feature = "consistency")]
+            advisories: advisories::Advisories::new(),
             sources: Mutex::default(),
             tracked: AssertUnwindSafe(tracked.map(Arc::downgrade).unwrap_or_default()),
         }
@@ -139,6 +156,8 @@ impl<G: GroupKey> Board<G> {
 
     /// Records the result of a translation. `name` returns the name of the group.
     pub(crate) fn reported(&self, group: &G, report: &PublishReport, name: impl Fn() -> Arc<str>) {
+        #[cfg(feature = "consistency")]
+        self.advisories.reported(group, report, &name);
         // The messages of errors are user code, so they are read before the lock is taken.
         let mut problem = Problem::of(report, &name);
         let findings = consistency::unless_clean(&report.findings);
@@ -169,6 +188,8 @@ impl<G: GroupKey> Board<G> {
     }
 
     pub(crate) fn forget(&self, group: &G) {
+        #[cfg(feature = "consistency")]
+        self.advisories.forget(group);
         let forgotten = lock(&self.groups).remove(group);
         drop(forgotten);
     }
@@ -211,6 +232,11 @@ impl<G: GroupKey> AnyBoard for Board<G> {
         let groups = lock(&self.groups);
         let entry = groups.values().find(|entry| *entry.name == *group)?;
         entry.denied.clone().or_else(|| entry.published.clone())
+    }
+
+    #[cfg(feature = "consistency")]
+    fn advisories(&self, group: &str) -> Findings {
+        self.advisories.of(group)
     }
 }
 
