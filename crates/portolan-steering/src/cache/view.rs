@@ -122,6 +122,8 @@ impl View for SteeredView {
 
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         if let DeliveryOutcome::Nacked(error) = delivery.outcome {
+            // Decisions quote the message, which Envoy can end with a line break that the engine has escaped.
+            let error = error.trim_end_matches("\\n");
             self.driver
                 .group()
                 .nacked(self.id, delivery.type_url, error);

@@ -17,7 +17,7 @@ use crate::decisions::{DecisionChange, Decisions, Until};
 use crate::driver::Driver;
 use crate::fleet::Outage;
 use crate::fleet::order::Revision;
-use crate::group::{Group, PlacedNode, Placement, PlannedStep, Reception};
+use crate::group::{Group, KeepingNode, PlacedNode, Placement, PlannedStep, Reception};
 use crate::quarantine::QuarantineChange;
 use crate::registry::Groups;
 use crate::rollout::RolloutChange;
@@ -101,6 +101,14 @@ impl Steering {
     pub fn kept_configs(&self, group: &str) -> BTreeMap<Option<ConfigId>, usize> {
         let driver = self.groups.get(group);
         driver.map_or_else(BTreeMap::new, |driver| driver.group().kept_configs())
+    }
+
+    /// The nodes of a group on this replica that keep the configuration that they connected with.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeping_nodes(&self, group: &str) -> Vec<KeepingNode> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().keeping_nodes())
     }
 
     /// Whether a group has had a node within the time for which it keeps its history.

@@ -74,5 +74,5 @@ mod stream;
 pub(crate) use self::deletions::Guard;
 pub(crate) use self::fleet::summary::GroupSummary;
 pub(crate) use self::node_group::Group;
-pub use self::reports::placement::{PlacedNode, Placement, PlannedStep, Reception};
+pub use self::reports::placement::{KeepingNode, PlacedNode, Placement, PlannedStep, Reception};
 pub(crate) use self::stream::Stream;

@@ -38,6 +38,8 @@ pub(crate) struct Arrivals {
     targets: BTreeSet<ConfigId>,
     /// The nodes that got them, each with the configuration that it had kept before.
     reached: BTreeMap<String, Option<Kept>>,
+    /// The targets that were overtaken after they had passed their steps. Only reports read them.
+    passed: BTreeSet<ConfigId>,
 }
 
 /// The state of a group, as far as it decides whether a node may keep its configuration.
@@ -125,6 +127,7 @@ impl Arrivals {
         if rollout.was_overtaken_in_last_step(target, plan) {
             // This configuration has passed its steps, so a failure of the next one must not take it from the node.
             stream.kept = Some(Kept::Config(target));
+            self.passed.insert(target);
             if let Some(before) = self.reached.get_mut(&stream.node) {
                 *before = stream.kept;
             }
@@ -278,6 +281,15 @@ impl Arrivals {
         // Rollouts can overtake each other without an end, so the set needs a limit.
         self.targets
             .retain(|target| state.archive.config(*target).is_some());
+        self.passed.retain(|target| self.targets.contains(target));
+    }
+
+    /// Whether a kept configuration was rolled back, or is newer than the served one and has not passed its steps.
+    pub(crate) fn is_unproven(&self, state: &GroupState, kept: ConfigId) -> bool {
+        let history = &state.archive.history;
+        let position = |id: ConfigId| history.iter().position(|config| config.id == id);
+        let is_newer = position(kept) > state.served().and_then(position);
+        state.decisions().denied.contains(&kept) || (is_newer && !self.passed.contains(&kept))
     }
 
     /// See [`CatchUp::is_doubtful_base`].

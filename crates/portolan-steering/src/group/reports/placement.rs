@@ -11,7 +11,7 @@ use crate::decisions::Until;
 use crate::group::node_group::Group;
 use crate::group::offers::arrivals;
 use crate::group::state::{GroupState, timeline};
-use crate::group::stream::Stream;
+use crate::group::stream::{Kept, Stream};
 use crate::rollout::Rollout;
 use crate::rollout::plan::{RolloutPlan, Step};
 
@@ -41,6 +41,18 @@ pub struct PlacedNode {
     pub config: ConfigId,
     /// The step that has reached the node or will reach it, from 1.
     pub step: usize,
+}
+
+/// A node of this replica that keeps another configuration than the served one, unless a rollout reaches it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct KeepingNode {
+    /// The node ID.
+    pub id: String,
+    /// `None` if this replica does not know the configuration, or cannot send it.
+    pub config: Option<ConfigId>,
+    /// Whether the configuration is a change that has not passed its rollout here.
+    pub is_unproven: bool,
 }
 
 /// A step of the rollout plan.
@@ -110,6 +122,26 @@ impl Group {
     /// Counts the streams by the configuration that they have unless a rollout reaches them. `None` is an unknown configuration.
     pub(crate) fn kept_configs(&self) -> BTreeMap<Option<ConfigId>, usize> {
         arrivals::kept_configs(&self.state)
+    }
+
+    /// A node has an entry for each of its streams.
+    pub(crate) fn keeping_nodes(&self) -> Vec<KeepingNode> {
+        let state = &self.state;
+        let served = state.served();
+        let mut nodes = Vec::new();
+        for stream in state.streams.open() {
+            let config = match stream.kept {
+                Some(Kept::Config(config)) if Some(config) != served => Some(config),
+                Some(Kept::Unsendable) => None,
+                _ => continue,
+            };
+            nodes.push(KeepingNode {
+                id: stream.node.clone(),
+                config,
+                is_unproven: config.is_some_and(|kept| self.arrivals.is_unproven(state, kept)),
+            });
+        }
+        nodes
     }
 
     pub(crate) fn receptions(&mut self) -> Vec<Reception> {
