@@ -117,6 +117,15 @@ class StatusTest(unittest.TestCase):
         self.assertEqual(set(with_status(self.csds[NACKING], "ACKED")), resources(dump))
         self.assertEqual(self.compare(NACKING, dump)["differences"], [])
 
+    def test_the_history_counts_the_acks_and_nacks_of_both_replicas(self) -> None:
+        def check(group: str, **expected: int) -> None:
+            newest = fetch(f"{self.first.address}api/v1/groups/{group}/history")["entries"][0]
+            self.assertEqual(newest["nodes"], expected)
+
+        eventually(lambda: check("broken", assigned=1, acked=0, nacking=1))
+        eventually(lambda: check("edge", assigned=19, acked=18, nacking=0))
+        eventually(lambda: check("grpc", assigned=2, acked=2, nacking=0))
+
     def test_a_paused_envoy_has_acked_only_its_previous_resources(self) -> None:
         self.assertIn((CLUSTER, "api"), with_status(self.csds[PAUSED], "REQUESTED"))
         acked = set(with_status(self.csds[PAUSED], "ACKED"))

@@ -19,6 +19,7 @@ use crate::blocking::Blocking;
 use crate::client_status::ClientStatusService;
 use crate::commands::Desk;
 use crate::diagnoses::Origins;
+use crate::findings::AdvisorySource;
 use crate::fleet::{self, Fleet};
 use crate::groups::{self, GroupStore, Groups};
 use crate::history::Histories;
@@ -99,6 +100,16 @@ impl Admin {
     /// ```
     pub fn with_publish_status(mut self, status: PublishStatus) -> Self {
         self.origins.publishing = Some(status);
+        self
+    }
+
+    /// Shows these advisories for a group, instead of those from the publish loop.
+    #[doc(hidden)]
+    pub fn with_advisories(
+        mut self,
+        of_group: impl Fn(&str) -> Arc<[portolan_consistency::Finding]> + Send + Sync + 'static,
+    ) -> Self {
+        self.origins.advisories = Some(AdvisorySource(Arc::new(of_group)));
         self
     }
 

@@ -149,6 +149,14 @@ impl Groups {
         self.blocking.run(move || read(&groups)).await.map(Json)
     }
 
+    fn advisories(&self, name: &str) -> Option<Findings> {
+        if let Some(source) = &self.origins.advisories {
+            return Some(Findings::of_advisories(&source.0(name)));
+        }
+        let report = self.origins.publishing.as_ref()?.advisories(name)?;
+        Some(Findings::of_advisories(report.advisories()))
+    }
+
     fn publications(&self, name: &str) -> Result<Vec<PastPublication>, Problem> {
         let publications = self.store.publications(name);
         publications.ok_or_else(|| Problem::unknown_group(name))
@@ -270,6 +278,7 @@ pub(crate) async fn get(
                 ),
             },
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),
+            advisories: groups.advisories(&name).unwrap_or_default(),
             resources: last.map_or_else(Vec::new, |last| {
                 resources(last, &groups.origins.xds, &origins)
             }),
@@ -289,6 +298,8 @@ pub(crate) struct GroupDetails {
     #[serde(flatten)]
     problems: GroupProblemsJson,
     findings: Findings,
+    /// The settings that clients ACK and that do not work.
+    advisories: Findings,
 }
 
 #[derive(Serialize)]

@@ -33,12 +33,17 @@ impl Nack {
         Self {
             version: rejection.version().to_string(),
             code: rejection.code(),
-            message: rejection.message().to_owned(),
+            message: trimmed(rejection.message()).to_owned(),
             since: rejection.since(),
             resources: names.map(|held| held.name.to_string()).collect(),
             findings: nacked.take(MAX_CHECKED).flat_map(Finding::all).collect(),
         }
     }
+}
+
+/// Envoy ends some messages with a line break, which the engine has escaped.
+pub(crate) fn trimmed(message: &str) -> &str {
+    message.trim_end_matches("\\n")
 }
 
 #[derive(Serialize)]

@@ -19,8 +19,8 @@ use portolan_steering::{ConfigId, HoldCause, Steering};
 use crate::api::{
     NamedReason, NamedReasons, NodeState, NodeVerdict, ProgressJson, WAITS_FOR_SECRETS,
 };
-use crate::diagnoses::DiagnosisKind;
-use crate::fleet::{ConnectedGroups, Fleet, Note, Notes};
+use crate::diagnoses::{Diagnosis, DiagnosisKind};
+use crate::fleet::{ConnectedGroups, Fleet, ListenerNack, Note, Notes};
 use crate::groups::group_of;
 use crate::history::delayed_listeners;
 use crate::history::{Histories, is_configuration};
@@ -139,7 +139,8 @@ impl ProgressJson {
             }
             let changed = changed.get(name).copied().unwrap_or_default();
             progress.count(&connected, changed, types, steering);
-            groups_with_nodes.add_node(name, &delayed_listeners(&connected));
+            let nack = ListenerNack::of(&connected);
+            groups_with_nodes.add_node(name, &delayed_listeners(&connected), nack.as_ref());
             if let Some(removal) = Note::of_removal(&connected, types) {
                 notes.add(own_group, &removal);
             }
@@ -157,23 +158,66 @@ impl ProgressJson {
             notes.add(Some(&name), &drain);
         }
         progress.notes = notes.into_json();
-        for diagnosis in &diagnoses {
-            // A command for one node changes no hold.
-            if node.is_some() || group.is_some_and(|group| !diagnosis.concerns(group)) {
-                continue;
-            }
-            let name = diagnosis.group.as_deref().or(diagnosis.source.as_deref());
-            let name = name.unwrap_or_default();
-            if diagnosis.cause == HoldCause::Rollout.name() {
-                progress.rolling_out.push(name, &diagnosis.reason);
-            } else if diagnosis.kind.holds_configuration() {
-                progress.held.push(name, &diagnosis.reason);
-            }
+        // A command for one node changes no hold.
+        if node.is_none() {
+            progress.add_holds(&diagnoses, group, steering);
         }
         if let Some((steering, group)) = steering.zip(group) {
             progress.configuration = steering.placement(group).map(|placement| placement.served);
         }
         progress
+    }
+
+    fn add_holds(
+        &mut self,
+        diagnoses: &[Diagnosis],
+        group: Option<&str>,
+        steering: Option<&Steering>,
+    ) {
+        for diagnosis in diagnoses {
+            let name = diagnosis.group.as_deref().or(diagnosis.source.as_deref());
+            let name = name.unwrap_or_default();
+            let is_rollback = matches!(
+                diagnosis.kind,
+                DiagnosisKind::Rollback | DiagnosisKind::NoEarlierConfig
+            );
+            if is_rollback && let Some(steering) = steering {
+                self.add_keeping_nodes(steering, name, group);
+            }
+            if group.is_some_and(|group| !diagnosis.concerns(group)) {
+                continue;
+            }
+            if diagnosis.cause == HoldCause::Rollout.name() {
+                self.rolling_out.push(name, &diagnosis.reason);
+            } else if diagnosis.kind.holds_configuration() {
+                self.held.push(name, &diagnosis.reason);
+            }
+        }
+    }
+
+    /// Adds the nodes of `group` that a failed or cancelled rollout has left with an unproven change.
+    fn add_keeping_nodes(&mut self, steering: &Steering, group: &str, requested: Option<&str>) {
+        let mut nodes = BTreeMap::new();
+        for node in steering.keeping_nodes(group) {
+            if node.is_unproven
+                && let Some(config) = node.config
+            {
+                nodes.insert(node.id, config);
+            }
+        }
+        // Cancelling the rollout of one group also cancels it in the groups that share it.
+        let shared = |name: &str| steering.status(name)?.rollback?.shared;
+        let is_meant = |requested: &str| {
+            requested == group || shared(group).is_some_and(|id| shared(requested) == Some(id))
+        };
+        if nodes.is_empty() || !requested.is_none_or(is_meant) {
+            return;
+        }
+        for (id, config) in nodes {
+            let reason =
+                format!("keeps {config} of group {group:?}, which has not passed its rollout");
+            self.keeping.push(&id, &reason);
+        }
     }
 
     /// `changed` is the last publication that changed the configuration of the node's group.
@@ -247,6 +291,7 @@ impl ProgressJson {
         self.acked = self.acked.saturating_add(other.acked);
         self.nacked.append(other.nacked);
         self.waiting.append(other.waiting);
+        self.keeping.append(other.keeping);
         let mut notes = Notes::default();
         notes.append(std::mem::take(&mut self.notes));
         notes.append(other.notes);

@@ -168,8 +168,7 @@ impl NodeVerdict {
 
     fn of_responses(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
         if let Some(rejection) = ty.rejection() {
-            // Envoy ends some messages with a line break, which the engine has escaped.
-            let message = rejection.message().trim_end_matches("\\n");
+            let message = crate::nack::trimmed(rejection.message());
             let mut reason = format!("{} NACK: {message}", short_name(ty, types));
             if stream.rejects_only_draining(ty.type_url()) {
                 reason += "; only a draining listener uses this secret";

@@ -21,6 +21,9 @@ pub struct HistoryJson {
     /// The last changes of endpoints, secrets and other types that a rollback leaves alone, newest first.
     #[serde(default)]
     pub updates: Vec<UpdateJson>,
+    /// The replicas that did not report their nodes.
+    #[serde(default)]
+    pub uncounted_replicas: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -43,6 +46,22 @@ pub struct ConfigurationJson {
     pub omitted: usize,
     /// Compared with the next older entry.
     pub changes: Option<ChangeCounts>,
+    /// The first of these changes, such as `changed listener ingress`.
+    #[serde(default)]
+    pub first_changes: Vec<String>,
+    /// `None` from an earlier release.
+    pub nodes: Option<ConfigurationNodes>,
+    /// Whether a node has ever NACKed it. Only steering records that.
+    #[serde(default)]
+    pub was_nacked: bool,
+}
+
+/// The connected nodes that should have a configuration now, on all replicas. Endpoints and secrets do not count.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+pub struct ConfigurationNodes {
+    pub assigned: usize,
+    pub acked: usize,
+    pub nacking: usize,
 }
 
 /// The nodes that are known to have had a configuration: those of this replica, and those in a history that replicas share.
@@ -229,6 +248,9 @@ pub struct ProgressJson {
     pub acked: usize,
     pub nacked: NamedReasons,
     pub waiting: NamedReasons,
+    /// Nodes that keep a change which has not passed its rollout. The three fields above count them too.
+    #[serde(default)]
+    pub keeping: NamedReasons,
     /// Groups with a rollout in progress.
     pub rolling_out: NamedReasons,
     /// Groups whose nodes lack the content of the source for another reason.

@@ -1,6 +1,9 @@
 //! Rolls one group or the whole fleet back.
 
-use portolan_core::LogLimit;
+use std::collections::BTreeSet;
+
+use portolan_core::well_known::LISTENER;
+use portolan_core::{LogLimit, Snapshot};
 use portolan_steering::{ConfigId, GroupRollback, Revision, Steering, SteeringError, Until};
 
 use super::Desk;
@@ -10,7 +13,7 @@ use crate::api::AffectedGroup;
 use crate::history::{Entry, History};
 use crate::reply::Problem;
 
-/// The number of groups with a warning about their endpoints.
+/// The number of warnings of each kind.
 const MAX_WARNINGS: usize = 10;
 
 impl Desk {
@@ -43,22 +46,20 @@ impl Desk {
             )));
         }
         let preview = steering.preview_rollback(&group, to).map_err(problem)?;
-        let credentials = preview.inline_credentials.iter().take(10);
-        let mut warnings: Vec<_> = credentials
-            .map(|resource| {
-                format!("{resource} has an older inline credential, which may be revoked")
-            })
-            .collect();
-        warnings.extend(
-            target
-                .json
-                .denied
-                .then(|| format!("{to} was itself rolled back before")),
-        );
-        warnings.extend(
-            (history.newest_model() == to)
-                .then(|| format!("{to} is the newest model, so this only freezes the group")),
-        );
+        let mut warnings = Vec::new();
+        for resource in preview.inline_credentials.iter().take(MAX_WARNINGS) {
+            warnings.push(format!(
+                "{resource} has an older inline credential, which may be revoked"
+            ));
+        }
+        if target.json.denied {
+            warnings.push(format!("{to} was itself rolled back before"));
+        }
+        if history.newest_model() == to {
+            warnings.push(format!(
+                "{to} is the newest model, so this only freezes the group"
+            ));
+        }
         warnings.extend(doubt(target, history.streams_with(to)));
         warnings.extend(old_endpoints(&steering, &group, to));
         let from = history.replaced_by(to);
@@ -74,6 +75,8 @@ impl Desk {
         let canaries = status
             .rollout
             .and_then(|rollout| history.find(&rollout.to.to_string()).ok());
+        let replaced = canaries.into_iter().chain([from]).map(|old| &old.snapshot);
+        warnings.extend(grpc_servers(&group, replaced, &target.snapshot));
         let diff = canaries.unwrap_or(from).preview_to(target);
         // An empty difference would be wrong for streams with an unknown configuration.
         let is_diff_known = canaries.is_some() || from.json.id != to || !has_other_streams;
@@ -136,10 +139,7 @@ impl Desk {
         }
         let mut warnings = Vec::new();
         warnings.extend(unavailable(&preview.unavailable, others.as_deref()));
-        let changes = preview.changed.iter();
-        let outdated =
-            changes.filter_map(|change| old_endpoints(&steering, &change.group, change.to));
-        warnings.extend(outdated.take(MAX_WARNINGS));
+        warnings.extend(warnings_of_groups(&steering, &preview.changed));
         if preview.unchanged > 0 {
             warnings.push(format!(
                 "groups that keep their configuration, but get no later change either: {}",
@@ -194,6 +194,47 @@ fn unavailable(groups: &[(String, String)], other_replicas: Option<&str>) -> Opt
         ),
         None => format!("groups that cannot be rolled back: {groups}; {effect}"),
     })
+}
+
+fn warnings_of_groups(steering: &Steering, changes: &[GroupRollback]) -> Vec<String> {
+    let of_endpoints = |change: &GroupRollback| old_endpoints(steering, &change.group, change.to);
+    let of_servers = |change: &GroupRollback| {
+        let snapshot = |id| steering.configuration(&change.group, id);
+        let canaries = steering.placement(&change.group)?.canaries;
+        let replaced = [snapshot(change.from), canaries.and_then(snapshot)];
+        grpc_servers(
+            &change.group,
+            replaced.iter().flatten(),
+            &snapshot(change.to)?,
+        )
+    };
+    let endpoints = changes.iter().filter_map(of_endpoints).take(MAX_WARNINGS);
+    let servers = changes.iter().filter_map(of_servers).take(MAX_WARNINGS);
+    endpoints.chain(servers).collect()
+}
+
+/// The warning if the target is older than some gRPC servers. Their listeners are rolled back, but their endpoints are not.
+fn grpc_servers<'a>(
+    group: &str,
+    replaced: impl Iterator<Item = &'a Snapshot>,
+    target: &Snapshot,
+) -> Option<String> {
+    let mut removed = BTreeSet::new();
+    for listeners in replaced.filter_map(|old| old.set(&LISTENER)) {
+        for listener in listeners.iter() {
+            let name = listener.name();
+            // An `xdstp:` name has the usual template at its end.
+            let is_of_server = name.starts_with("grpc/server?") || name.contains("/grpc/server?");
+            if is_of_server && target.lookup(&LISTENER, name).present().is_none() {
+                removed.insert(name);
+            }
+        }
+    }
+    let first = LogLimit::cut(removed.first()?);
+    Some(format!(
+        "this removes gRPC server listeners from group {group:?}: {}, such as {first:?}. These servers stop serving while clients still call them; revert the change in the source instead",
+        removed.len()
+    ))
 }
 
 /// The warning about the clusters whose endpoints can have moved since the target was stored.

@@ -26,6 +26,7 @@ use self::extensions::ExtensionDiagnoses;
 pub(crate) use self::kind::DiagnosisKind;
 pub(crate) use self::lines::{lines, titles};
 use self::unreported::UnreportedClusters;
+use crate::findings::AdvisorySource;
 use crate::groups::GroupStore;
 
 /// The parts of a control plane that the routes read.
@@ -35,6 +36,7 @@ pub(crate) struct Origins {
     pub(crate) groups: Option<Arc<dyn GroupStore>>,
     pub(crate) publishing: Option<PublishStatus>,
     pub(crate) steering: Option<Steering>,
+    pub(crate) advisories: Option<AdvisorySource>,
     certificates: Arc<Certificates>,
     extensions: Arc<ExtensionDiagnoses>,
     unreported: Arc<UnreportedClusters>,
@@ -47,6 +49,7 @@ impl Origins {
             groups: None,
             publishing: None,
             steering: None,
+            advisories: None,
             certificates: Arc::default(),
             extensions: Arc::default(),
             unreported: Arc::default(),

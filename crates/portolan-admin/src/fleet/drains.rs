@@ -2,7 +2,8 @@
 //!
 //! Say a publication at 10:00 changes the RBAC filter of the listener `in`. Envoy ACKs it at once, but its open connections keep the old
 //! filter until they close. No client reports the end of that, so the group has a note until the drain time has passed, at 10:10.
-//! While a transition delays the change for all nodes, nothing drains yet, and the note waits too.
+//! While a transition delays the change for all nodes, nothing drains yet, and the note waits too. The same applies while all
+//! nodes NACK the change, and reverting such a change drains nothing either.
 //!
 //! The server finds drains when an operator reads the status, so it misses those from before a restart, those that eight further
 //! configurations have followed, and those of a rollout that starts and fails between two readings.
@@ -14,12 +15,13 @@ use std::time::{Duration, SystemTime};
 use portolan_cache::PastPublication;
 use portolan_core::internal::lock;
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
-use portolan_core::{Generation, LogLimit, ResourceSet, Snapshot, Version};
+use portolan_core::{Generation, LogLimit, Resource, ResourceSet, Snapshot, Version};
 use portolan_steering::{ConfigId, Steering};
 
+use super::ListenerNack;
 use super::notes::Note;
 use crate::diagnoses::{Diagnosis, DiagnosisKind, Origins};
-use crate::history::drained_listeners;
+use crate::history::{DrainedListener, drained_listeners};
 
 /// The number of listeners that a note names.
 const MAX_NAMED: usize = 3;
@@ -33,7 +35,7 @@ struct GroupDrains {
     /// The newest publication that was compared with the one before it.
     examined: Generation,
     /// The target of a running rollout, and the listeners that it drains on the canaries.
-    rollout: Option<(ConfigId, Vec<String>)>,
+    rollout: Option<(ConfigId, Vec<DrainedListener>)>,
     /// One more than a note names shows that there are others.
     listeners: BTreeMap<String, Drain>,
     /// When the entry is of no use any more.
@@ -41,31 +43,59 @@ struct GroupDrains {
 }
 
 /// The drains of one listener.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Drain {
     /// The end of the drain for its newest change.
-    until: SystemTime,
+    until: Option<SystemTime>,
     /// The same for the change before that.
     earlier_until: Option<SystemTime>,
+    /// The version that the nodes had before the newest change, and the time of that change.
+    replaced: Resource,
+    changed: SystemTime,
+    /// Whether the newest change only reverts a NACKed one.
+    is_revert: bool,
+    /// Whether all nodes NACKed the newest change at the last reading.
+    is_nacked: bool,
 }
 
-/// The groups with connected nodes, each with the listeners whose change is delayed for all of these nodes.
+/// The groups with connected nodes.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectedGroups(HashMap<String, Vec<String>>);
+pub(crate) struct ConnectedGroups(HashMap<String, ConnectedGroup>);
+
+#[derive(Debug)]
+struct ConnectedGroup {
+    /// The listeners whose change is delayed for all nodes.
+    delayed: Vec<String>,
+    /// The LDS NACK of each node. Empty unless all nodes have one.
+    nacks: Vec<ListenerNack>,
+}
 
 impl ConnectedGroups {
-    pub(crate) fn add_node(&mut self, group: &str, delayed_listeners: &[String]) {
-        if let Some(common) = self.0.get_mut(group) {
-            common.retain(|listener| delayed_listeners.contains(listener));
-        } else {
-            self.0.insert(group.to_owned(), delayed_listeners.to_vec());
+    pub(crate) fn add_node(
+        &mut self,
+        group: &str,
+        delayed: &[String],
+        nack: Option<&ListenerNack>,
+    ) {
+        let Some(common) = self.0.get_mut(group) else {
+            let first = ConnectedGroup {
+                delayed: delayed.to_vec(),
+                nacks: Vec::from_iter(nack.cloned()),
+            };
+            self.0.insert(group.to_owned(), first);
+            return;
+        };
+        common.delayed.retain(|listener| delayed.contains(listener));
+        match nack {
+            Some(nack) if !common.nacks.is_empty() => common.nacks.push(nack.clone()),
+            _ => common.nacks.clear(),
         }
     }
 }
 
 /// The results for the changes in one call. Many groups have the same listeners.
 #[derive(Default)]
-struct Comparisons(HashMap<[Option<Version>; 4], Vec<String>>);
+struct Comparisons(HashMap<[Option<Version>; 4], Vec<DrainedListener>>);
 
 impl Drains {
     /// The note of each group with a drain. Without connected nodes, a group has none.
@@ -106,22 +136,22 @@ impl Drains {
             }
             for name in rolling_out {
                 let group = groups.entry(name.clone()).or_default();
-                group.follow_rollout(steering, &name, end_of(now, drain_time), &mut comparisons);
+                group.follow_rollout(steering, &name, now, drain_time, &mut comparisons);
             }
         }
 
         let mut notes = Vec::new();
         for (name, group) in groups.iter_mut() {
-            let Some(delayed) = connected.0.get(name) else {
+            let Some(nodes) = connected.0.get(name) else {
                 continue;
             };
-            group.postpone(delayed, end_of(now, drain_time));
-            if let Some(note) = group.note(delayed, now) {
+            group.postpone(nodes, end_of(now, drain_time));
+            if let Some(note) = group.note(&nodes.delayed, now) {
                 notes.push((name.clone(), note));
             }
         }
         groups.retain(|_, group| {
-            group.listeners.retain(|_, drain| drain.until > now);
+            group.listeners.retain(|_, drain| drain.until > Some(now));
             group.rollout.is_some() || group.expires > Some(now)
         });
         notes
@@ -145,7 +175,7 @@ impl GroupDrains {
             {
                 self.examined = new.generation();
                 let drained = comparisons.drained(old.snapshot(), new.snapshot());
-                self.add(&drained, end_of(published, drain_time));
+                self.add(&drained, published, drain_time);
             }
         }
     }
@@ -155,7 +185,8 @@ impl GroupDrains {
         &mut self,
         steering: &Steering,
         name: &str,
-        until: SystemTime,
+        now: SystemTime,
+        drain_time: Duration,
         comparisons: &mut Comparisons,
     ) {
         let placement = steering.placement(name);
@@ -164,27 +195,42 @@ impl GroupDrains {
             return;
         }
         if let Some((_, drained)) = self.rollout.take() {
-            self.add(&drained, until);
+            self.add(&drained, now, drain_time);
         }
         if let Some((placement, target)) = placement.zip(target)
             && let Some(old) = steering.configuration(name, placement.served)
             && let Some(new) = steering.configuration(name, target)
         {
             let drained = comparisons.drained(&old, &new);
-            self.add(&drained, until);
+            self.add(&drained, now, drain_time);
             self.rollout = Some((target, drained));
         }
     }
 
-    fn add(&mut self, drained: &[String], until: SystemTime) {
-        self.expires = self.expires.max(Some(until));
+    fn add(&mut self, drained: &[DrainedListener], changed: SystemTime, drain_time: Duration) {
+        let until = Some(end_of(changed, drain_time));
+        self.expires = self.expires.max(until);
         for listener in drained {
-            let earlier_until = self.listeners.get(listener).map(|drain| drain.until);
-            let drain = Drain {
-                until: earlier_until.map_or(until, |earlier| earlier.max(until)),
-                earlier_until,
+            let (replaced, earlier_until) = match self.listeners.remove(&listener.phrase) {
+                // The nodes never applied that change, so this one replaces the same version.
+                Some(last) if last.is_nacked => (last.replaced, last.earlier_until),
+                last => (listener.before.clone(), last.and_then(|last| last.until)),
             };
-            self.listeners.insert(listener.clone(), drain);
+            let after = listener.after.as_ref();
+            let is_revert = after.is_some_and(|after| after.same_content(&replaced));
+            let drain = Drain {
+                until: if is_revert {
+                    earlier_until
+                } else {
+                    earlier_until.max(until)
+                },
+                earlier_until,
+                replaced,
+                changed,
+                is_revert,
+                is_nacked: false,
+            };
+            self.listeners.insert(listener.phrase.clone(), drain);
         }
         while self.listeners.len() > MAX_NAMED + 1
             && let Some((first_to_end, _)) =
@@ -195,11 +241,16 @@ impl GroupDrains {
         }
     }
 
-    /// The drain of a delayed listener has not begun, so it cannot end before `until`.
-    fn postpone(&mut self, delayed: &[String], until: SystemTime) {
-        for listener in delayed {
-            if let Some(drain) = self.listeners.get_mut(listener) {
-                drain.until = until;
+    /// The drain of a delayed or NACKed listener has not begun, so it cannot end before `until`.
+    fn postpone(&mut self, nodes: &ConnectedGroup, until: SystemTime) {
+        for (listener, drain) in &mut self.listeners {
+            if drain.is_revert {
+                continue;
+            }
+            let keeps_old = |nack: &ListenerNack| nack.keeps(&drain.replaced, drain.changed);
+            drain.is_nacked = !nodes.nacks.is_empty() && nodes.nacks.iter().all(keeps_old);
+            if drain.is_nacked || nodes.delayed.contains(listener) {
+                drain.until = Some(until);
                 self.expires = self.expires.max(Some(until));
             }
         }
@@ -209,10 +260,10 @@ impl GroupDrains {
         let mut draining = Vec::new();
         let mut last_end = None;
         for (listener, drain) in &self.listeners {
-            let end = if delayed.contains(listener) {
+            let end = if drain.is_nacked || delayed.contains(listener) {
                 drain.earlier_until
             } else {
-                Some(drain.until)
+                drain.until
             };
             if end > Some(now) {
                 draining.push(listener.as_str());
@@ -235,7 +286,7 @@ impl GroupDrains {
 }
 
 impl Comparisons {
-    fn drained(&mut self, old: &Snapshot, new: &Snapshot) -> Vec<String> {
+    fn drained(&mut self, old: &Snapshot, new: &Snapshot) -> Vec<DrainedListener> {
         let sets = [
             old.set(&LISTENER),
             old.set(&FILTER_CHAIN),

@@ -7,7 +7,7 @@ use portolan_core::ResourceTypes;
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus, XdsServer};
 use tonic::Code;
 
-use super::Note;
+use super::{ListenerNack, Note};
 use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
 use crate::history::delayed_listeners;
 use crate::type_names::type_name;
@@ -31,6 +31,7 @@ pub(super) struct ListedNode {
     pub(super) is_denied: bool,
     pub(super) delayed_removal: Option<Box<Note>>,
     pub(super) delayed_listeners: Box<[String]>,
+    pub(super) listener_nack: Option<Box<ListenerNack>>,
     connected_at: SystemTime,
     pub(super) json: Vec<u8>,
 }
@@ -56,6 +57,7 @@ impl ListedNode {
             is_denied: fields.denied,
             delayed_removal: None,
             delayed_listeners: Box::default(),
+            listener_nack: None,
             connected_at: fields.connected_at,
             json,
         }
@@ -100,6 +102,7 @@ impl ListedNode {
         });
         listed.delayed_removal = Note::of_removal(node, types).map(Box::new);
         listed.delayed_listeners = delayed_listeners(node).into();
+        listed.listener_nack = ListenerNack::of(node).map(Box::new);
         listed
     }
 

@@ -4,6 +4,7 @@ mod assignments;
 mod drains;
 mod earlier_models;
 mod listed_node;
+mod listener_nack;
 mod notes;
 mod reading;
 
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) use self::drains::ConnectedGroups;
 use self::drains::Drains;
 use self::listed_node::ListedNode;
+pub(crate) use self::listener_nack::ListenerNack;
 pub(crate) use self::notes::{Note, Notes};
 use self::reading::Reading;
 use crate::diagnoses::Origins;

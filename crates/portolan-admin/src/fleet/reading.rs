@@ -110,7 +110,11 @@ fn add_own_notes(
             && node.state != NodeState::Disconnected
             && let Some(group) = &node.group
         {
-            groups.add_node(group, &node.delayed_listeners);
+            groups.add_node(
+                group,
+                &node.delayed_listeners,
+                node.listener_nack.as_deref(),
+            );
         }
         if let Some(removal) = &node.delayed_removal {
             notes.add(node.group.as_deref(), removal);

@@ -1,6 +1,6 @@
 //! The resources that differ between two snapshots, without their secrets.
 
-use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{LogLimit, Resource, ResourceSet, Snapshot, TypeUrl};
 use portolan_files::Printer;
 use portolan_steering::Steering;
 
@@ -57,8 +57,12 @@ impl DifferenceJson {
 
 impl ChangeCounts {
     pub(crate) fn between(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Self {
+        Self::of(&changes(old, new, types))
+    }
+
+    pub(super) fn of(changes: &[ChangedResource]) -> Self {
         let mut counts = Self::default();
-        for change in changes(old, new, types) {
+        for change in changes {
             match (&change.before, &change.after) {
                 (None, _) => counts.added += 1,
                 (_, None) => counts.removed += 1,
@@ -77,7 +81,22 @@ pub(super) struct ChangedResource {
     pub(super) after: Option<Resource>,
 }
 
-fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<ChangedResource> {
+impl ChangedResource {
+    pub(super) fn title(&self) -> String {
+        let verb = match (&self.before, &self.after) {
+            (None, _) => "added",
+            (_, None) => "removed",
+            _ => "changed",
+        };
+        LogLimit::cut(format_args!(
+            "{verb} {} {}",
+            type_name(&self.type_url),
+            self.name
+        ))
+    }
+}
+
+pub(super) fn changes(old: &Snapshot, new: &Snapshot, types: Types<'_>) -> Vec<ChangedResource> {
     let mut urls: Vec<_> = old.sets().chain(new.sets()).map(|(url, _)| url).collect();
     if let Types::Configuration(steering) = types {
         urls.retain(|url| is_configuration(url, steering));

@@ -59,8 +59,21 @@ pub(crate) fn delayed_listeners(node: &NodeStatus) -> Vec<String> {
     delayed
 }
 
-/// The first listeners and filter chains that drain between two snapshots, each as a phrase.
-pub(crate) fn drained_listeners(old: &Snapshot, new: &Snapshot, max: usize) -> Vec<String> {
+/// A change of a listener or filter chain that drains connections.
+#[derive(Clone, Debug)]
+pub(crate) struct DrainedListener {
+    /// For example `the listener "in"`.
+    pub(crate) phrase: String,
+    pub(crate) before: Resource,
+    pub(crate) after: Option<Resource>,
+}
+
+/// The first listeners and filter chains that drain between two snapshots.
+pub(crate) fn drained_listeners(
+    old: &Snapshot,
+    new: &Snapshot,
+    max: usize,
+) -> Vec<DrainedListener> {
     let mut drained = Vec::new();
     for (type_url, noun) in DRAINING_TYPES {
         let Some(set) = old.set(&type_url) else {
@@ -78,7 +91,11 @@ pub(crate) fn drained_listeners(old: &Snapshot, new: &Snapshot, max: usize) -> V
                 after: after.cloned(),
             };
             if !DrainJson::all(&change).is_empty() {
-                drained.push(phrase(noun, &change.name));
+                drained.push(DrainedListener {
+                    phrase: phrase(noun, &change.name),
+                    before: before.clone(),
+                    after: change.after,
+                });
             }
             if drained.len() == max {
                 return drained;

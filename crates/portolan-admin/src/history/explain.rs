@@ -8,6 +8,8 @@ use portolan_steering::ConfigId;
 use serde::Serialize;
 
 use super::Histories;
+use super::nodes::GroupNodes;
+use crate::api::ConfigurationNodes;
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 
@@ -15,7 +17,8 @@ use crate::reply::{Json, Problem};
 pub(super) struct ExplainedRequest {
     configuration: ConfigId,
     /// Why some nodes can do something else.
-    caveat: Option<&'static str>,
+    caveat: Option<String>,
+    nodes: ConfigurationNodes,
     #[serde(flatten)]
     explanation: Explanation,
 }
@@ -25,6 +28,7 @@ pub(super) async fn get(
     Path(name): Path<String>,
     uri: Uri,
 ) -> Result<Json<ExplainedRequest>, Problem> {
+    let nodes = GroupNodes::count(&histories, &name).await;
     let blocking = histories.blocking.clone();
     let read = move || {
         let request = request(&uri).map_err(|error| Problem::invalid(error.to_string()))?;
@@ -40,6 +44,8 @@ pub(super) async fn get(
             _ if entry.json.omitted > 0 => Some("the stored configuration lacks some resources"),
             _ => None,
         };
+        let mut caveats = caveats_of_nodes(&nodes, entry.json.id);
+        caveats.extend(caveat.map(str::to_owned));
         // A configuration has the endpoints of its time, while nodes get the current ones.
         let publications = histories
             .store
@@ -64,11 +70,29 @@ pub(super) async fn get(
         }
         Ok(Json(ExplainedRequest {
             configuration: entry.json.id,
-            caveat,
+            caveat: Some(caveats.join("; ")).filter(|text| !text.is_empty()),
+            nodes: nodes.of(entry.json.id),
             explanation: evaluator.explain(&request),
         }))
     };
     blocking.run(read).await
+}
+
+fn caveats_of_nodes(nodes: &GroupNodes, configuration: ConfigId) -> Vec<String> {
+    let mut caveats = Vec::new();
+    let ConfigurationNodes {
+        assigned, nacking, ..
+    } = nodes.of(configuration);
+    if nacking > 0 {
+        let noun = if assigned == 1 { "node" } else { "nodes" };
+        caveats.push(format!(
+            "this configuration is NACKed by {nacking} of {assigned} {noun}, which may still handle the request as before"
+        ));
+    }
+    for replica in &nodes.uncounted_replicas {
+        caveats.push(format!("replica {replica} did not report its nodes"));
+    }
+    caveats
 }
 
 fn request(uri: &Uri) -> Result<HttpRequest, InvalidHttpRequest> {

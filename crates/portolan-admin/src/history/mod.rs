@@ -12,6 +12,7 @@ mod drains;
 mod explain;
 mod fields;
 mod kept;
+mod nodes;
 mod previous;
 mod updates;
 
@@ -27,10 +28,12 @@ use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
 use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Reception, Steering};
 
+use self::difference::ChangedResource;
 pub(crate) use self::difference::Types;
 pub use self::drains::drains_between;
-pub(crate) use self::drains::{delayed_listeners, drained_listeners};
+pub(crate) use self::drains::{DrainedListener, delayed_listeners, drained_listeners};
 pub use self::fields::fields_between;
+use self::nodes::GroupNodes;
 pub(crate) use self::updates::is_configuration;
 use self::updates::{describe_updates, published_updates, steered_updates};
 use crate::api::{
@@ -45,6 +48,8 @@ use crate::reply::{Json, Problem};
 
 /// The number of digits from which the start of an id names an entry.
 const MIN_PREFIX: usize = 4;
+/// The number of changed resources that an entry names.
+const MAX_NAMED: usize = 2;
 
 /// The places that store configurations. Steering also has those that no node got, and keeps them over a restart.
 #[derive(Clone, Debug)]
@@ -67,6 +72,7 @@ impl Histories {
             .route("/api/v1/groups/{name}/explain", explain)
             .route("/api/v1/groups/{name}/history", get(list))
             .route("/api/v1/groups/{name}/history/diff", get(diff))
+            .route("/api/v1/groups/{name}/history/nodes", get(nodes::get))
             .with_state(self)
     }
 
@@ -138,7 +144,7 @@ pub(crate) struct History {
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) json: ConfigurationJson,
-    snapshot: Snapshot,
+    pub(crate) snapshot: Snapshot,
     group: String,
     /// `None` without steering.
     pub(crate) reception: Option<Reception>,
@@ -247,6 +253,9 @@ impl Entry {
                     }
                 }),
                 omitted: config.omitted,
+                first_changes: Vec::new(),
+                nodes: None,
+                was_nacked: reception.is_some_and(|reception| reception.has_nack),
                 changes: None,
             };
             Some(Self {
@@ -282,6 +291,9 @@ impl Entry {
                 denied: false,
                 reached: None,
                 omitted: 0,
+                first_changes: Vec::new(),
+                nodes: None,
+                was_nacked: false,
                 changes: None,
             };
             entries.push(Self {
@@ -369,21 +381,24 @@ async fn list(
     State(histories): State<Histories>,
     Path(name): Path<String>,
 ) -> Result<Json<HistoryJson>, Problem> {
+    let nodes = GroupNodes::count(&histories, &name).await;
     let blocking = histories.blocking.clone();
     let read = move || {
         let history = histories.of(&name)?;
         let entries = history.entries.iter().enumerate().map(|(at, new)| {
-            let count = |old: &Entry| {
-                ChangeCounts::between(
-                    &old.snapshot,
-                    &new.snapshot,
-                    Types::Configuration(new.steering.as_ref()),
-                )
-            };
-            ConfigurationJson {
-                changes: history.entries.get(at + 1).map(count),
-                ..new.json.clone()
+            let mut json = new.json.clone();
+            json.nodes = Some(nodes.of(json.id));
+            if let Some(old) = history.entries.get(at + 1) {
+                let types = Types::Configuration(new.steering.as_ref());
+                let changes = difference::changes(&old.snapshot, &new.snapshot, types);
+                json.changes = Some(ChangeCounts::of(&changes));
+                json.first_changes = changes
+                    .iter()
+                    .take(MAX_NAMED)
+                    .map(ChangedResource::title)
+                    .collect();
             }
+            json
         });
         let updates = match histories.steering.filter(|_| history.steered) {
             Some(steering) => steered_updates(&steering.updates(&name)),
@@ -397,6 +412,7 @@ async fn list(
             entries: entries.collect(),
             previous: history.previous().ok().map(|entry| entry.json.id),
             updates,
+            uncounted_replicas: nodes.uncounted_replicas,
             name,
         }))
     };

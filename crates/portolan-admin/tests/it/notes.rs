@@ -209,3 +209,41 @@ async fn an_original_dst_cluster_is_a_warning_only_if_rollouts_check_error_rates
     assert_eq!(problem["warning"], true);
     assert!(problem["reason"].as_str().unwrap().contains("passthrough"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_listener_that_all_nodes_nack_drains_neither_then_nor_at_its_revert() {
+    let listed = "Error adding/updating listener(s) db: cannot bind\n";
+    let of_other = "Error adding/updating listener(s) other: cannot bind\n";
+    let unlisted = "Proto constraint validation failed";
+    for (errors, expected) in [
+        ([Some(listed), Some(listed)], &[][..]),
+        ([Some(unlisted), Some(listed)], &[]),
+        ([Some(listed), Some(of_other)], &[DRAIN]),
+        ([Some(listed), None], &[DRAIN]),
+        ([None, Some(listed)], &[DRAIN]),
+    ] {
+        let bed = Bed::new();
+        bed.publish("edge", [listener_to("a").to_resource()]);
+        let mut clients = [proxy(&bed, "m").await, proxy(&bed, "n").await];
+        bed.publish("edge", [listener_to("b").to_resource()]);
+        for (client, error) in clients.iter_mut().zip(errors) {
+            let response = client.next().await.unwrap();
+            client.answer(&response, error);
+        }
+        sleep(Duration::from_secs(2)).await;
+        for path in ["/api/v1/fleet", "/api/v1/progress"] {
+            assert_eq!(notes(&bed.json(path).await), expected, "{errors:?}");
+        }
+        let node = bed.json("/api/v1/nodes/m").await.to_string();
+        assert!(!node.contains(r"\n"), "{node}");
+
+        bed.publish("edge", [listener_to("a").to_resource()]);
+        // A reading between the revert and its ACK still sees the NACKs.
+        bed.json("/api/v1/progress").await;
+        for client in &mut clients {
+            ack_all(client).await;
+        }
+        let fleet = bed.json("/api/v1/fleet").await;
+        assert_eq!(notes(&fleet), expected, "{errors:?}");
+    }
+}

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::body::Body;
 use http::Request;
 use portolan_admin::{Admin, Replica, Token};
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_harness::{ClosedPort, Delta};
 use portolan_resources::{TypedResource as _, build};
 use portolan_types::envoy::service::status::v3::client_status_discovery_service_client::ClientStatusDiscoveryServiceClient;
@@ -28,7 +28,9 @@ impl Replicas {
         let mut bed = Bed::new();
         bed.publish("edge", [build::eds_cluster(name).to_resource()]);
         let all = self.clone();
-        let admin = Admin::new(&bed.xds).with_replica(name);
+        let admin = Admin::new(&bed.xds)
+            .with_groups(&bed.snapshots)
+            .with_replica(name);
         bed.routes = admin
             .with_replicas(move || all.0.lock().unwrap().clone())
             .routes();
@@ -207,4 +209,34 @@ async fn the_progress_covers_replicas_with_the_same_token() {
         ),
         (&json!(0), &json!("b"))
     );
+}
+
+#[tokio::test]
+async fn the_history_counts_the_nacks_of_all_replicas_except_those_of_endpoints() {
+    let replicas = Replicas::default();
+    let (a, b) = (replicas.start("a").await, replicas.start("b").await);
+    replicas.serve("earlier", Router::new()).await;
+    let mut clients = Vec::new();
+    for (bed, id, nacked) in [(&a, "m", ENDPOINT), (&b, "n", CLUSTER)] {
+        let endpoints = build::assignment("web", []).to_resource();
+        bed.publish(
+            "a b/c",
+            [build::eds_cluster("web").to_resource(), endpoints],
+        );
+        let mut client = connect(&bed.xds, id, "a b/c").await;
+        client.subscribe(&nacked, &["web"]);
+        let response = client.next().await.unwrap();
+        client.nack(&response, "invalid");
+        bed.json_when(&format!("/api/v1/nodes/{id}"), |node| {
+            node["state"] == "nacking"
+        })
+        .await;
+        clients.push(client);
+    }
+    let has_both = |history: &Value| history["uncounted_replicas"] == json!(["earlier"]);
+    let history = a
+        .json_when("/api/v1/groups/a%20b%2Fc/history", has_both)
+        .await;
+    let expected = json!({ "assigned": 2, "acked": 1, "nacking": 1 });
+    assert_eq!(history["entries"][0]["nodes"], expected);
 }
