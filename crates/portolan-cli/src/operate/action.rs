@@ -95,6 +95,7 @@ impl Action {
                 self.route,
                 "release" | "complete-rollout" | "release-quarantine" | "confirm-deletion"
             ),
+            cancels_rollout: self.route == "cancel-rollout",
             to: preview.to,
             is_quiet: json,
         };

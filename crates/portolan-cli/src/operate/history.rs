@@ -6,7 +6,7 @@ use portolan::admin::api::{ChangeCounts, ConfigurationJson, HistoryJson, Reach, 
 use serde_json::json;
 
 use super::Exit;
-use super::output::{Lines, age, parse_time, print_json};
+use super::output::{Lines, age, count, parse_time, print_json};
 use crate::remote::{Failure, Remote, encode};
 
 pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
@@ -41,6 +41,9 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
         ["CONFIGURATION", "LABEL", "SINCE", "AGE", "CHANGES", "STATE"],
         entries,
     );
+    for replica in &history.uncounted_replicas {
+        lines.add(format_args!("Replica {replica} did not report its nodes."));
+    }
 
     let configurations = of_source(&history.entries)
         .iter()
@@ -98,11 +101,16 @@ fn changes(
 
 fn state(entry: &ConfigurationJson, history: &HistoryJson) -> String {
     let is_past = !entry.served && !entry.on_canaries;
+    let nodes = entry.nodes.unwrap_or_default();
+    let do_all_nack = nodes.nacking > 0 && nodes.nacking == nodes.assigned;
+    let assigned = count(nodes.assigned as u64, "node");
+    let nacks = format!("NACKed by {} of {assigned}", nodes.nacking);
     let states = [
         (entry.model, "model"),
-        (entry.served, "served"),
+        (entry.served && !do_all_nack, "served"),
         (entry.on_canaries, "on canaries"),
         (entry.denied, "rolled back"),
+        (nodes.nacking > 0, nacks.as_str()),
         (
             is_past && entry.reached == Some(Reach::None),
             "never served",

@@ -19,6 +19,8 @@ pub(super) struct Watch<'a> {
     pub(super) limit: Duration,
     /// Whether the purpose of the command is that the nodes get the content of the source.
     pub(super) ends_hold: bool,
+    /// Whether its purpose is that no node keeps the change of a rollout.
+    pub(super) cancels_rollout: bool,
     /// The target of a rollback of one group.
     pub(super) to: Option<ConfigId>,
     pub(super) is_quiet: bool,
@@ -76,7 +78,12 @@ impl Watch<'_> {
             .to
             .zip(progress.configuration)
             .is_some_and(|(to, served)| to != served);
-        let (verdict, exit) = if progress.nacked.count > 0 {
+        let (verdict, exit) = if self.cancels_rollout && progress.keeping.count > 0 {
+            (
+                "The rollout is cancelled, but nodes keep a change that has not passed it. Run `portolan rollback` for their group, which reaches all nodes.",
+                Exit::Bad,
+            )
+        } else if progress.nacked.count > 0 {
             ("The command is in effect, but nodes NACK.", Exit::Bad)
         } else if only_waits_for_secrets(progress) {
             (
@@ -108,6 +115,7 @@ impl Watch<'_> {
         };
         self.show(|lines| {
             let lists = [
+                ("keeping", &progress.keeping),
                 ("nacked", &progress.nacked),
                 ("waiting", &progress.waiting),
                 ("replicas", &progress.replicas),

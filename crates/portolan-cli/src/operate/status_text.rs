@@ -22,6 +22,9 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, remote: &
     let now = remote.now();
     let mut lines = Lines::default();
     lines.add(headline(&status.fleet.summary, exit));
+    if status.fleet.summary.nodes == 0 {
+        lines.add("To connect an Envoy, start it with the output of `portolan bootstrap --id NAME --cluster GROUP`.");
+    }
     for replica in &status.fleet.other_replicas {
         if let Some(error) = &replica.error {
             lines.add(format_args!(

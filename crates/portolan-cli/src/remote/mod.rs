@@ -209,7 +209,9 @@ impl Remote {
         let code = value.as_ref().and_then(|value| value["code"].as_str());
         let hint = match (status, code) {
             (StatusCode::UNAUTHORIZED, _) => "; pass it with --token-file or PORTOLAN_TOKEN",
-            (_, Some("off")) => "; `portolan serve` switches them on with --command-token-file",
+            (_, Some("off")) => {
+                "; `portolan serve` switches them on with --command-token-file. A restart without --store loses the history, so revert the files to undo a change now"
+            }
             _ => "",
         };
         match error {

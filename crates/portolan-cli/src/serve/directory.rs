@@ -21,6 +21,7 @@ use portolan::translator::{
 };
 use tokio::sync::watch;
 
+use super::advisories::Advisories;
 use super::folder_groups::FolderGroups;
 use super::monitoring::Readiness;
 use super::protection::{Protected, Translated};
@@ -78,6 +79,7 @@ impl DirectoryArgs {
 pub(super) struct Following {
     follower: Follower,
     flags: Arc<Flags>,
+    advisories: Advisories,
 }
 
 #[derive(Debug, Default)]
@@ -89,6 +91,10 @@ struct Flags {
 impl Following {
     pub(super) fn follower(&self) -> &Follower {
         &self.follower
+    }
+
+    pub(super) fn advisories(&self) -> Advisories {
+        self.advisories.clone()
     }
 
     /// Reads and publishes all files again, also those that look unchanged.
@@ -121,6 +127,7 @@ pub(super) async fn follow(
     }
     let publisher = plane.publisher();
     let flags = Arc::<Flags>::default();
+    let advisories = Advisories::default();
     let mut poller = Poller {
         folders: Folders::new(&args.directory, &args.options, Purpose::Serve)?,
         publisher: publisher.clone(),
@@ -131,6 +138,7 @@ pub(super) async fn follow(
         is_guarded: !args.allow_mass_deletion,
         protected,
         flags: Arc::clone(&flags),
+        advisories: advisories.clone(),
         settling: Settling::default(),
         is_interrupted: false,
         result: None,
@@ -142,7 +150,11 @@ pub(super) async fn follow(
         .map_err(|error| format!("cannot start a thread for the directory: {error}"))?;
     let follower = Follower::spawn("directory", PolledDirectory(reader), drop);
     publisher.show_source(&follower);
-    Ok(Following { follower, flags })
+    Ok(Following {
+        follower,
+        flags,
+        advisories,
+    })
 }
 
 /// The resources of each group.
@@ -278,13 +290,14 @@ struct Poller {
     is_guarded: bool,
     protected: watch::Sender<Arc<Protected>>,
     flags: Arc<Flags>,
+    advisories: Advisories,
     settling: Settling,
     /// Whether a panic or an error has ended a read before its publication. `folders` may then count files as current that
     /// no group has received. The follower reports the panic, and polls again with a back-off.
     is_interrupted: bool,
     /// The result that the status of the model source has. `None` before the first read.
     result: Option<Result<(), PartlyInvalid>>,
-    /// The first error of the files, with its place.
+    /// The first error of the files, with its place and its hint.
     first_error: Option<String>,
     /// The findings of the previous read.
     printed: Vec<Found>,
@@ -329,6 +342,7 @@ impl Poller {
             self.is_interrupted = true;
             let changed = self.folders.update(&listing, reads);
             self.print(&changed, must_reload);
+            self.advisories.update(&self.folders, &changed);
             self.forget_unused();
             self.protect();
             self.publish(must_reload).map_err(io::Error::other)?;
@@ -433,7 +447,7 @@ impl Poller {
                 .iter()
                 .find(|found| found.is_error())
                 .map(Found::to_string);
-            self.first_error = first.and_then(|text| Some(text.lines().next()?.to_owned()));
+            self.first_error = first.map(|text| text.replace("\n  ", "; "));
         }
         self.printed = found;
 

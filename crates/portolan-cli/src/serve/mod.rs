@@ -3,6 +3,7 @@
 // These macros can block or panic. All output of the server goes through `crate::print`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod advisories;
 mod binding;
 mod directory;
 mod etcd;
@@ -236,7 +237,8 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     readiness.set(true);
     say(format_args!("serving xDS on {}", incoming.local_addr()?));
     if let Some(page) = page {
-        page.spawn(&plane, replicas.as_ref()).await?;
+        page.spawn(&plane, following.advisories(), replicas.as_ref())
+            .await?;
     }
     #[cfg(unix)]
     tokio::spawn(reload_on(hangups, following));

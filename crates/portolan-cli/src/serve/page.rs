@@ -7,6 +7,7 @@ use portolan::ControlPlane;
 use portolan::admin::{Commands, Token};
 use tokio::net::TcpListener;
 
+use super::advisories::Advisories;
 use super::directory::Resources;
 use super::etcd::Replicas;
 use crate::print::say;
@@ -74,6 +75,7 @@ impl Page {
     pub(super) async fn spawn(
         self,
         plane: &ControlPlane<Resources, String>,
+        advisories: Advisories,
         replicas: Option<&Replicas>,
     ) -> Result<(), String> {
         let (listener, address) = bind("--admin", self.address).await?;
@@ -81,6 +83,7 @@ impl Page {
             Some(commands) => plane.admin_with_commands(commands),
             None => plane.admin(),
         };
+        admin = admin.with_advisories(move |group| advisories.of(group));
         if let Some(token) = self.token {
             admin = admin.with_token(token);
         }

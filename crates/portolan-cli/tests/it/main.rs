@@ -14,6 +14,7 @@ mod explain;
 mod folders;
 mod foreign_files;
 mod help;
+mod incident;
 mod load_reports;
 mod losses;
 #[cfg(unix)]
