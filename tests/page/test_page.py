@@ -46,6 +46,19 @@ CAUSES = [
     ),
 ]
 
+# The visible words that are spread over two lines.
+BROKEN_WORDS = """() => {
+  const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = new Range(), broken = [];
+  while (texts.nextNode()) {
+    for (const word of texts.currentNode.data.matchAll(/\\w+/g)) {
+      range.setStart(texts.currentNode, word.index);
+      range.setEnd(texts.currentNode, word.index + word[0].length);
+      if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) broken.push(word[0]);
+    }
+  }
+  return broken;
+}"""
+
 # Only a test that fails waits so long.
 expect.set_options(timeout=25_000)
 
@@ -74,7 +87,7 @@ class PageTest(unittest.TestCase):
 
     def open(self, fragment: str = "") -> None:
         self.page.goto(self.fleet.address + fragment)
-        expect(self.page.locator("#connection")).to_have_text("Portolan, live from test")
+        expect(self.page.locator("#connection")).to_have_text("Live from test")
 
     def expect_headline(self, text: str) -> None:
         expect(self.page.locator("#headline")).to_have_text(text)
@@ -84,6 +97,76 @@ class PageTest(unittest.TestCase):
 
     def expect_names(self, *names: str) -> None:
         expect(self.page.locator("#node-list .row .name")).to_have_text(list(names))
+
+    def expect_to_fit_a_phone(self) -> None:
+        self.page.set_viewport_size({"width": 360, "height": 800})
+        self.assertEqual(self.page.evaluate("document.documentElement.scrollWidth"), 360)
+        self.assertEqual(self.page.evaluate(BROKEN_WORDS), [])
+
+    def nack_a_change(self, earlier: str) -> None:
+        self.open("#view=group&name=edge")
+        expect(self.page.locator(".card h2")).to_have_text("Up to date")
+        self.expect_to_fit_a_phone()
+        self.fleet.publish("edge", *SERVICES, "invalid")
+        expect(self.page.locator(".card h2")).to_have_text("3 of 3 nodes rejected an update (NACK)")
+        expect(self.page.locator(".card blockquote")).to_contain_text("cluster invalid is not valid")
+        expect(self.page.locator("[data-key=Resource] dd")).to_have_text("cluster invalid")
+        expect(self.page.locator(".entry .badge")).to_have_text(["NACKed", earlier])
+        expect(self.page.locator(".entry").first).to_contain_text("NACKed by 3 of 3 nodes")
+        expect(self.page.locator(".fields")).to_contain_text("added cluster invalid")
+        self.expect_to_fit_a_phone()
+
+    def test_a_nack_comes_first_with_its_cause_its_resource_and_a_rollback(self) -> None:
+        self.start_guarded()
+        self.nack_a_change(earlier="Last accepted")
+        command = self.page.locator(".card .command").first
+        expect(command).to_contain_text("portolan rollback")
+        expect(command).to_be_in_viewport()
+
+    def test_a_group_without_steering_shows_a_nack_and_offers_no_rollback(self) -> None:
+        self.fleet.publish("edge", *SERVICES)
+        self.fleet.connect("edge-1", "edge-2", "edge-3")
+        self.nack_a_change(earlier="Earlier")
+        expect(self.page.locator("#group")).not_to_contain_text("portolan rollback")
+
+    def test_a_shortened_nack_keeps_its_cause(self) -> None:
+        self.open()
+        split = "reason => import('./page/nack_text.js').then(m => m.splitNack(reason)[1])"
+        constraint = (
+            "Proto constraint validation failed (ClusterValidationError.HealthChecks[0]: embedded message failed"
+            " validation | caused by HealthCheckValidationError.Timeout: value is required)"
+        )
+        for message, cause in [
+            ("Error adding/updating listener(s) a: cannot bind '[::]:80': Permission denied", "Permission denied"),
+            ("Error adding/updating cluster(s) a: Invalid path: /ca.pem", "Invalid path: /ca.pem"),
+            (f'name: "a": {constraint}', "Timeout: value is required"),
+            (f'{constraint}: name: "a"', "Timeout: value is required"),
+            ("invalid", "invalid"),
+        ]:
+            self.assertEqual(self.page.evaluate(split, f"CDS NACK: {message}"), cause)
+
+    def test_an_advisory_is_listed_until_its_correction_and_changes_no_verdict(self) -> None:
+        self.fleet.kill()
+        self.fleet = Fleet(options=("--all-checks",))
+        self.fleet.publish("edge", "web", "slashless")
+        self.fleet.connect("edge-1")
+        self.open("#view=group&name=edge")
+        expect(self.page.locator(".findings")).to_contain_text("does not start with a slash")
+        expect(self.page.locator(".card h2")).to_have_text("Up to date")
+        self.fleet.publish("edge", "web")
+        expect(self.page.locator(".findings")).to_have_count(0)
+
+    def test_a_link_selects_two_configurations_or_publications(self) -> None:
+        self.fleet.publish("edge", "web")
+        self.fleet.connect("edge-1")
+        for cluster in ["api", "cart", "search"]:
+            self.fleet.publish("edge", "web", cluster)
+        entries = self.page.request.get(f"{self.fleet.address}api/v1/groups/edge/history").json()["entries"]
+        self.open(f"#view=group&name=edge&older={entries[3]['id']}&newer={entries[1]['id']}&from=1&to=2")
+        expect(self.page.locator(".fields header")).to_have_text(["added cluster cart", "changed route routes"])
+        expect(self.page.locator(".tabs .added ~ .name")).to_have_text(["api", "api"])
+        self.page.locator(".entry").first.click()
+        expect(self.page.locator(".fields")).to_contain_text("removed cluster cart")
 
     def test_a_quarantine_a_rollout_and_its_verdict_are_shown(self) -> None:
         self.fleet.kill()
@@ -98,14 +181,21 @@ class PageTest(unittest.TestCase):
         expect(notices).to_contain_text("Rollout in step 1 of 1", timeout=60_000)
         expect(self.page.locator("#headline")).to_contain_text("A rollout is in progress")
         expect(notices.locator("time")).to_have_count(1)
-        expect(notices.locator(".steps [aria-current]")).to_contain_text("100 %: 3 nodes (edge-1, ")
+        expect(group.locator(".steps [aria-current]")).to_contain_text("3 nodes (edge-1, ")
+        expect(group.locator(".card.busy")).to_contain_text("portolan cancel-rollout")
+        expect(group.locator(".entry .badge").first).to_have_text("Rolling out")
+        self.expect_to_fit_a_phone()
         expect(self.page.locator("#headline")).to_contain_text("3 on a new configuration")
         self.fleet.publish("edge", "cart", "search", "invalid-2")
-        expect(group).to_contain_text("failed in step 1: 3 nodes NACKed", timeout=60_000)
         expect(group).to_contain_text("invalid-2 is left out for all nodes", timeout=60_000)
+        expect(group.locator(".entry").first).to_contain_text("invalid-2")
+        group.locator(".events summary").first.click()
+        expect(group).to_contain_text("failed in step 1: 3 nodes NACKed")
         # The quarantine ends the automatic rollback after a moment, but not that of an operator.
         self.fleet.send("rollback", "edge")
-        expect(group).to_contain_text("model, rolled back")
+        expect(group.locator(".entry .badge").first).to_have_text("Rolled back")
+        expect(group.locator(".selection h3")).to_contain_text("A release would send")
+        self.expect_to_fit_a_phone()
         expect(notices).to_contain_text("A release would send")
         expect(notices).to_contain_text("added cluster search")
         expect(notices).not_to_contain_text("added cluster invalid-2")
@@ -146,10 +236,12 @@ class PageTest(unittest.TestCase):
         self.page.get_by_role("link", name="Groups", exact=True).click()
         expect(self.page.locator("#group-list .row")).to_contain_text("The source is invalid")
         self.page.locator("#problems").get_by_role("link", name="edge").click()
-        expect(self.page.locator("#group .problems")).to_contain_text("frozen too")
+        expect(self.page.locator(".cards")).to_contain_text("frozen too")
         self.fleet.send("source", "current")
-        expect(self.page.locator("#group .problems")).to_contain_text("still follow the model")
+        expect(self.page.locator(".cards")).to_contain_text("still follow the model")
         expect(self.page.locator(".findings")).to_contain_text('"missing": there is no such Cluster')
+        expect(self.page.locator(".entry .badge")).to_have_text(["Denied", "Live"])
+        self.expect_to_fit_a_phone()
         self.fleet.publish("edge", *SERVICES)
         expect(self.page.locator(".findings")).to_have_count(0)
 
@@ -165,6 +257,8 @@ class PageTest(unittest.TestCase):
     def test_changes_appear_without_a_reload(self) -> None:
         self.open()
         self.expect_headline("No nodes are connected")
+        expect(self.page).to_have_title("Fleet: no nodes")
+        expect(self.page.locator("#no-nodes")).to_contain_text("portolan bootstrap")
         self.fleet.publish("edge", "web")
         self.fleet.connect("edge-1", "edge-2")
         self.expect_headline("All 2 nodes are on the latest")
@@ -292,7 +386,7 @@ class PageTest(unittest.TestCase):
         expect(connection).to_contain_text("The control plane does not answer")
         self.expect_names("edge-1")
         self.fleet = Fleet(port)
-        expect(connection).to_have_text("Portolan, live from test")
+        expect(connection).to_have_text("Live from test")
         self.expect_headline("No nodes are connected")
 
     def test_replicas_are_one_fleet_and_an_unreachable_one_is_named(self) -> None:
@@ -332,6 +426,10 @@ class PageTest(unittest.TestCase):
         expect(self.page.locator("#node blockquote")).to_contain_text(MARKUP)
         self.page.locator("#node .facts a").click()
         expect(self.page.locator("#group .tree").first).to_contain_text(MARKUP)
+        expect(self.page.locator(".card blockquote")).to_contain_text(MARKUP)
+        self.fleet.publish(MARKUP, MARKUP)
+        expect(self.page.locator(".entry").first).to_contain_text(MARKUP)
+        expect(self.page.locator(".selection")).to_contain_text(MARKUP)
         expect(self.page.locator("img")).to_have_count(0)
         self.assertNotEqual(self.page.title(), "run")
 
@@ -382,13 +480,15 @@ class PageTest(unittest.TestCase):
         for endpoints in range(2, 12):
             self.fleet.publish("edge", *SERVICES, f"search*{endpoints}")
         self.open("#view=group&name=edge")
-        history, url = self.page.locator(".history"), self.fleet.address.rstrip("/")
-        expect(history.locator("tbody tr:not(.empty)")).to_have_count(2)
-        expect(history.locator("tbody tr.empty")).to_contain_text(['endpoints of "search"'] * 11)
+        history, url = self.page.locator(".timeline"), self.fleet.address.rstrip("/")
+        expect(history.locator(".entry")).to_have_count(2)
+        history.locator("summary").click()
+        expect(history.locator(".event")).to_contain_text(['endpoints of "search"'] * 11)
         expect(history.locator(".fields")).to_contain_text("added cluster search")
         expect(history.locator(".drains")).to_have_text("No listener drains its connections.")
-        first = history.locator("tbody code").last.inner_text()
-        expect(history.locator(".action")).to_be_visible()
+        first = history.locator(".entry code").last.inner_text()
+        history.locator(".entry").last.click()
+        expect(history.locator(".command")).to_be_visible()
         expect(history.locator(".action code")).to_have_text(f"portolan rollback --url={url} --to={first} edge")
 
         body = {"group": "edge", "author": MARKUP, "reason": MARKUP}
@@ -397,8 +497,8 @@ class PageTest(unittest.TestCase):
         fetch = "request => fetch('api/v1/commands/rollback', request).then(response => response.status)"
         self.assertEqual(self.page.evaluate(fetch, request), 403)
         self.assertTrue(self.page.request.post(f"{url}/api/v1/commands/rollback", headers=headers, data=body).ok)
-        problems = self.page.locator("#problems")
-        expect(problems.locator(".reason")).to_contain_text(f"{MARKUP}: {MARKUP}")
+        problems = self.page.locator(".card.warn")
+        expect(problems.locator("blockquote")).to_contain_text(f"{MARKUP}: {MARKUP}")
         expect(self.page.locator("img")).to_have_count(0)
         problems.get_by_role("button", name="Copy").click()
         self.assertEqual(self.page.evaluate("getSelection().toString()"), f"portolan release --url={url} edge")
@@ -421,10 +521,11 @@ class PageTest(unittest.TestCase):
         tree = self.page.locator("#group .tree").first
         expect(tree).to_contain_text("ingress")
         expect(tree).to_contain_text("api")
+        self.page.get_by_role("link", name="Publications").click()
         # A cluster and its endpoints.
         changes = self.page.locator("#group .change")
         expect(changes.filter(has_text="removed")).to_have_count(2)
-        self.page.get_by_label("Compare from publication 1").check()
+        self.page.get_by_label("Compare from publication").select_option("1")
         expect(changes.filter(has_text="added")).to_have_count(2)
 
 

@@ -3,6 +3,7 @@
 const PARAMETERS = [
   "view",
   "name",
+  "tab",
   "from",
   "to",
   "older",

@@ -39,10 +39,45 @@ export function action(subcommand, flags, ...operands) {
  */
 export function commandLine(subcommand, flags, ...operands) {
   const url = (location.origin + location.pathname).replace(/\/$/, "");
-  /** @type {Record<string, string | true>} */
-  const all = { url, ...flags };
+  return pastable(subcommand, { url, ...flags }, operands);
+}
+
+/**
+ * A command line with its purpose. Both are hidden together.
+ * @param {string} purpose
+ * @param {HTMLElement | null} line
+ */
+export function step(purpose, line) {
+  return line && h(line.matches(".action") ? "div.step.action" : "div.step", h("p", purpose), line);
+}
+
+/**
+ * How to connect the first node.
+ * @param {string} cluster
+ */
+export const connectHint = (cluster) => [
+  h(
+    "p",
+    "Save the output of this command as bootstrap.yaml, and run ",
+    h("code", "envoy -c bootstrap.yaml"),
+    ".",
+  ),
+  pastable("bootstrap", { id: "proxy-1", cluster }, []),
+  h(
+    "p.step",
+    "Add --host and --port unless xDS is at 127.0.0.1:18000, and --grpc for a gRPC client.",
+  ),
+];
+
+/**
+ * @param {string} subcommand
+ * @param {Record<string, string | true>} flags
+ * @param {string[]} operands
+ * @returns {HTMLElement | null}
+ */
+function pastable(subcommand, flags, operands) {
   const words = [
-    ...Object.entries(all).map(([name, value]) =>
+    ...Object.entries(flags).map(([name, value]) =>
       value === true ? `--${name}` : `--${name}=${value}`,
     ),
     ...(operands.some((operand) => operand.startsWith("-")) ? ["--"] : []),
@@ -52,7 +87,11 @@ export function commandLine(subcommand, flags, ...operands) {
   const quoted = words.map((word) => (/^[\w./:@-][\w./:@=-]*$/.test(word) ? word : `'${word}'`));
   return h(
     "p.command",
-    h("code", ["portolan", subcommand, ...quoted].join(" ")),
+    h(
+      "code",
+      "portolan",
+      [subcommand, ...quoted].map((word) => [" ", h("span", word)]),
+    ),
     h("button", { type: "button" }, "Copy"),
   );
 }

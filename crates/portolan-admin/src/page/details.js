@@ -6,9 +6,10 @@ import { showNode } from "./node_view.js";
 import { noteNodes } from "./steering.js";
 
 /** Shows the node, the group or the list of groups of the address `current`. `isNew` fetches them again. */
-export function showDetails(nodes, current, isNew) {
+export function showDetails(fleet, current, isNew) {
+  const { nodes } = fleet;
   showNode(nodes, current.view ? "" : current.node, isNew);
   noteNodes(nodes);
   showGroups(nodes, current, isNew);
-  showGroup(nodes, current, isNew);
+  showGroup(fleet, current, isNew);
 }

@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { Document } from "./service.js";
+import { breakable } from "./text.js";
 
 /** @typedef {{ label: string, code?: string, text: string }} Step */
 
@@ -45,22 +46,22 @@ const path = (name) => `api/v1/groups/${encodeURIComponent(name)}/explain`;
  * @param {string} name
  */
 export function explainSection(name) {
-  if (name !== group) answer.load(null);
+  // The form is empty after a visit to another tab, so an earlier answer would have no question.
+  if (name !== group || !document.querySelector("form.explain")) answer.load(null);
   group = name;
   /** @type {(tag: string, name: string, label: string, more: object) => HTMLElement} */
   const field = (tag, name, label, more) =>
-    h(tag, { name, placeholder: label, "aria-label": label, spellcheck: "false", ...more });
+    h("label", label, h(tag, { name, spellcheck: "false", ...more }));
   const error = /** @type {Error | null} */ (answer.error);
   return h(
     "section",
     { "data-key": `explain ${name}` },
-    h("h3", "Where does a request go?"),
     h(
       "form.explain",
-      field("input", "method", "Method", { size: 7 }),
-      field("input", "url", "URL", { required: true }),
-      field("textarea", "header", "Headers, as name: value", { rows: 1 }),
-      field("input", "connect_to", "Listener, as :::8443", { size: 18 }),
+      field("input", "method", "Method", { placeholder: "GET" }),
+      field("input", "url", "URL", { placeholder: "https://shop.example/cart", required: true }),
+      field("textarea", "header", "Headers, one per line", { placeholder: "name: value", rows: 1 }),
+      field("input", "connect_to", "Listener", { placeholder: ":::8443" }),
       h("button", "Explain"),
     ),
     error ? h("p.empty", error.message) : answer.data && steps(answer.data),
@@ -75,15 +76,13 @@ function steps({ steps, caveat }) {
   const rows = steps.filter((step) => !isSkipped(step) || shown.has(step));
   const hidden = steps.length - rows.length;
   return [
+    caveat && h("p.caveat", `Note that ${caveat}.`),
     h(
-      "table.explained",
-      h(
-        "tbody",
-        rows.map(({ label, text }) => h("tr", h("th", label), h("td", text))),
-      ),
+      "dl.explained",
+      rows.map(({ label, text }) => h("div", h("dt", label), h("dd", text))),
     ),
-    hidden > 0 && h("p.empty", `${hidden} more skipped routes in `, h("a", { href: answer.path }, "JSON")),
-    caveat && h("p.empty", `Note that ${caveat}.`),
+    hidden > 0 &&
+      h("p.empty", `${hidden} more skipped routes in `, h("a", { href: answer.path }, "JSON")),
   ];
 }
 
@@ -96,9 +95,10 @@ export function changedRequests(impact) {
   const rest = impact.omitted + Math.max(0, impact.changes.length - MAX_CHANGES);
   /** @param {RequestChange} change */
   const row = ({ kind, summary, request }) =>
-    h("tr", h("th", kind), h("td", summary, h("br"), h("code", request.curl)));
+    h("div", h("dt", kind), h("dd", summary, h("code", breakable(request.curl))));
   return [
-    impact.changes.length > 0 && h("table.explained", h("tbody", impact.changes.slice(0, MAX_CHANGES).map(row))),
+    impact.changes.length === 0 && h("p.empty", "No affected request was found."),
+    h("dl.explained", impact.changes.slice(0, MAX_CHANGES).map(row)),
     rest > 0 && h("p.empty", `${rest} more changes for requests, none of them worse.`),
     impact.gaps.map((gap) => h("p.empty", `Incomplete: ${gap}.`)),
   ];

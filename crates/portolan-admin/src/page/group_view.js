@@ -1,182 +1,147 @@
-// One group: its history, its publications, the difference between two of them, and the resources of the current one.
+// One group, in the order of an operator's questions: its status, its changes, and then tabs for a closer look.
 
 import * as address from "./address.js";
-import { showChange } from "./change.js";
 import { h, render } from "./dom.js";
 import { explainSection, followExplain } from "./explain.js";
-import { hasLatest } from "./fleet.js";
+import { STATES } from "./fleet.js";
 import { listenToFolds } from "./fold.js";
-import { followHistory, historySection } from "./history.js";
-import { problemSections } from "./problems.js";
+import { followHistory, historyOf } from "./history.js";
+import { findingsSection, noteText } from "./problems.js";
+import { followPublications, publicationList } from "./publications.js";
 import { Document } from "./service.js";
-import { followSteering, steeringSections } from "./steering.js";
-import { count, number, since } from "./text.js";
+import { followStatus, statusCards } from "./status_cards.js";
+import { followSteering, steeringOf } from "./steering.js";
+import { followTimeline, timeline } from "./timeline.js";
+import { capitalize, count, number } from "./text.js";
 import { tree } from "./tree.js";
 
-/** Changes that the page lists, and the number up to which it shows their lines at once. */
-const MAX_CHANGES = 300;
-const MAX_OPEN = 10;
+const TABS = [
+  { id: "resources", title: "Resources", content: resourceTree },
+  { id: "explain", title: "Explain a request", content: ({ name }) => explainSection(name) },
+  {
+    id: "publications",
+    title: "Publications",
+    content: (current) => publicationList(details.data.publications, current),
+  },
+];
 
 const page = document.getElementById("group");
-const group = new Document(draw);
-const difference = new Document(draw);
-let nodes = [];
+const details = new Document(draw);
+let fleet = null;
 
-page.addEventListener("change", ({ target }) => {
-  if (target.type === "radio") address.replace({ ...address.read(), [target.name]: target.value });
-});
 page.addEventListener("input", ({ target }) => {
-  if (target.type === "search") address.replace({ ...address.read(), text: target.value });
+  if (target.matches("[data-value]"))
+    address.replace({ ...address.read(), [target.name]: target.value });
 });
 
 listenToFolds(page, draw);
 followSteering(draw);
 followHistory(draw);
+followStatus(draw);
+followTimeline(draw);
+followPublications(draw);
 followExplain(page, draw);
 
 /** Shows the group of the address. `isNew` fetches it again. */
-export function showGroup(fleet, current, isNew) {
-  if (current.view !== "group") return;
-  nodes = fleet.filter((node) => node.group === current.name);
-  const path = `api/v1/groups/${encodeURIComponent(current.name)}`;
-  if (path !== group.path || isNew) group.load(path);
+export function showGroup(newest, current, isNew) {
+  fleet = newest;
+  const path =
+    current.view === "group" ? `api/v1/groups/${encodeURIComponent(current.name)}` : null;
+  if (path !== details.path || isNew) details.load(path);
   draw();
-}
-
-/** The two publications to compare: those of the address, or else the current and the previous one. */
-function compared(publications, { from, to }) {
-  const numbers = publications.map(({ number }) => String(number));
-  return {
-    from: numbers.includes(from) ? from : numbers[1],
-    to: numbers.includes(to) ? to : numbers[0],
-  };
 }
 
 function draw() {
   const current = address.read();
-  if (current.view !== "group") return;
-  const latest = nodes.filter(hasLatest).length;
-  const isHeld = group.data?.problems.some((problem) => !problem.warning);
-  const heading = h(
-    "header",
-    h("h2.name", current.name),
-    h(
-      "a",
-      { href: address.link({ group: current.name }) },
-      `${number(latest)} of ${number(nodes.length)} on the ${isHeld ? "last publication" : "latest"}`,
-    ),
-  );
-  if (!group.data) {
-    const text =
-      group.error?.status === 404 ? "There is no group with this name." : group.error?.message;
-    render(page, heading, text && h("p.empty", text));
+  if (current.view !== "group" || !fleet) return;
+  const { name } = current;
+  const nodes = fleet.nodes.filter((node) => node.group === name);
+  if (!details.data) {
+    const { error } = details;
+    const text = error?.status === 404 ? "There is no group with this name." : error?.message;
+    render(page, heading(name, nodes), text && h("p.empty", text));
     return;
   }
-  const { publications, resources } = group.data;
-  const { from, to } = compared(publications, current);
-  const path = from && to ? `${group.path}/diff?from=${from}&to=${to}` : null;
-  if (path !== difference.path) difference.load(path);
+  // The group's own route has neither the problems of the whole fleet nor those of other replicas.
+  const isInherited = ({ group_count, groups, replica }) =>
+    group_count === 0 || (replica !== null && groups.includes(name));
+  const group = {
+    name,
+    nodes: nodes.filter(({ state }) => state !== "disconnected"),
+    disconnected: nodes.filter(({ state }) => state === "disconnected"),
+    isComplete:
+      fleet.nodes.length === fleet.summary.nodes && !fleet.replicas.some(({ error }) => error),
+    problems: [...details.data.problems, ...fleet.problems.filter(isInherited)],
+    hasAdvisories: details.data.advisories.listed.length > 0,
+    history: historyOf(name),
+    steering: steeringOf(name),
+  };
+  const notes = fleet.notes.filter(({ groups }) => groups.includes(name));
   render(
     page,
-    heading,
-    problemSections(group.data),
-    explainSection(current.name),
-    historySection(current),
-    steeringSections(current.name),
-    h(
-      "div.halves",
-      h(
-        "div",
-        h(
-          "section",
-          h("h3", "Publications"),
-          publicationTable(publications, current.name, from, to),
-        ),
-        path && h("section", h("h3", `From ${from} to ${to}`), differences()),
-      ),
-      h(
-        "section.snapshot",
-        h("h3", "Resources", h("small", count(resources.length, "resource"))),
-        h("input", {
-          type: "search",
-          placeholder: "Find a resource",
-          "aria-label": "Find a resource",
-          spellcheck: "false",
-        }),
-        tree(resources, current.text),
-      ),
+    heading(name, nodes),
+    statusCards(group),
+    notes.map((note) => h("p.note", capitalize(noteText(note)))),
+    timeline(group, current),
+    findingsSection(
+      "Settings without effect",
+      "nodes accept them, but they do not work",
+      details.data.advisories,
     ),
+    findingsSection("Findings", "in the newest checked model", details.data.findings),
+    tabs(current),
   );
-  const search = page.querySelector("input[type=search]");
-  if (search.value !== current.text) search.value = current.text;
-  for (const radio of page.querySelectorAll(".publications input")) {
-    radio.checked = radio.value === (radio.name === "from" ? from : to);
+  for (const field of page.querySelectorAll("[data-value]")) {
+    if (field.value !== field.dataset.value) field.value = field.dataset.value;
   }
-  for (const radio of page.querySelectorAll(".history [data-chosen]")) radio.checked = true;
 }
 
-function publicationTable(publications, name, from, to) {
-  const choice = (side, number) =>
-    h("input", {
-      type: "radio",
-      name: side,
-      value: number,
-      "aria-label": `Compare ${side} publication ${number}`,
-    });
+/** The name, and a link to the nodes in each state. */
+function heading(group, nodes) {
+  const counts = new Map();
+  for (const { shown } of nodes) counts.set(shown, (counts.get(shown) ?? 0) + 1);
+  const links = [...counts].map(([state, n]) => {
+    // During a denial, the last publication is not the latest change.
+    const word = state === "latest" ? "ACKed" : STATES.get(state);
+    return h(`a.state.${state}`, { href: address.link({ group, state }) }, `${word}: ${number(n)}`);
+  });
   return h(
-    "table.publications",
-    h(
-      "thead",
-      h(
-        "tr",
-        ["From", "To", "Publication", "Nodes", "Changes", "Age"].map((title) => h("th", title)),
-      ),
-    ),
-    h(
-      "tbody",
-      publications.map(({ number: n, published_at, label, acked_by, changes }) =>
-        h(
-          "tr",
-          { "data-key": n, class: String(n) === from || String(n) === to ? "chosen" : null },
-          h("td", choice("from", n)),
-          h("td", choice("to", n)),
-          h("td", h("b", n), label && [" ", label]),
-          h(
-            "td",
-            acked_by > 0
-              ? h("a", { href: address.link({ group: name, publication: n }) }, number(acked_by))
-              : "0",
-          ),
-          h("td", changes && changeCounts(changes)),
-          h("td", since(published_at)),
-        ),
-      ),
-    ),
+    "header",
+    h("h1", h("a", { href: address.link({ view: "groups" }) }, "Groups"), " ", group),
+    nodes.length > 0 &&
+      h("p", h("a", { href: address.link({ group }) }, count(nodes.length, "node")), links),
   );
 }
 
-const changeCounts = ({ added, changed, removed }) =>
-  [
-    [added, "added"],
-    [changed, "changed"],
-    [removed, "removed"],
-  ]
-    .filter(([n]) => n > 0)
-    .map(([n, word]) => `${number(n)} ${word}`)
-    .join(", ") || "none";
+function tabs(current) {
+  // A link to two publications needs no `tab`.
+  const wanted = current.tab || ((current.from || current.to) && "publications");
+  const open = TABS.find(({ id }) => id === wanted) ?? TABS[0];
+  const link = ({ id, title }) =>
+    h(
+      "a",
+      { href: address.link({ ...current, tab: id }), "aria-current": id === open.id && "page" },
+      title,
+    );
+  return h(
+    "section.tabs.panel",
+    { "data-key": "tabs" },
+    h("nav", { "aria-label": "Details" }, TABS.map(link)),
+    h("div", { "data-key": open.id }, open.content(current)),
+  );
+}
 
-function differences() {
-  if (difference.error)
-    return h("p.empty", `The difference cannot be loaded: ${difference.error.message}`);
-  if (!difference.data) return [];
-  const { changes } = difference.data;
-  if (changes.length === 0) return h("p.empty", "These publications have the same resources.");
-  const rest = changes.length - MAX_CHANGES;
+function resourceTree({ text }) {
+  const { resources } = details.data;
   return [
-    changes
-      .slice(0, MAX_CHANGES)
-      .map((entry) => showChange(entry, entry.change === "changed" && changes.length <= MAX_OPEN)),
-    rest > 0 &&
-      h("p.empty", `${count(rest, "more change")}, in `, h("a", { href: difference.path }, "JSON")),
+    h("input", {
+      type: "search",
+      name: "text",
+      "data-value": text,
+      placeholder: `Search ${count(resources.length, "resource")}`,
+      "aria-label": "Find a resource",
+      spellcheck: "false",
+    }),
+    tree(resources, text),
   ];
 }

@@ -29,7 +29,7 @@ export function showHeadline(summary, problems) {
   const late = summary.nacking + summary.behind;
   const problem = problemsHeadline(problems);
   const rollout = hasRollout ? "A rollout is in progress" : null;
-  const calm = rollout ?? "Fleet: all on the latest";
+  const calm = rollout ?? (nodes === 0 ? "Fleet: no nodes" : "Fleet: all on the latest");
   document.title =
     problem ?? (late ? `${number(late)} of ${number(nodes)} not on the latest` : calm);
   const part = (state, text) =>
@@ -45,7 +45,9 @@ export function showHeadline(summary, problems) {
   const parts = [
     problem && h("span.nacking", problem),
     rollout,
-    (summary.latest > 0 || !isSteered) &&
+    nodes === 0 && "no nodes are connected",
+    nodes > 0 &&
+      (summary.latest > 0 || !isSteered) &&
       h(
         "a",
         { href: address.link({ state: "latest" }) },
@@ -91,7 +93,7 @@ export function showReplicas(replicas, current) {
 export function showConnection({ nodes, replica, confirmedAt, error }) {
   document.body.classList.toggle("is-away", error !== null);
   if (!error) {
-    render(connection, nodes && `Portolan, live${replica ? ` from ${replica}` : ""}`);
+    render(connection, nodes && `Live${replica ? ` from ${replica}` : ""}`);
     return;
   }
   if (!nodes) render(headline, "The fleet is not known yet");

@@ -83,19 +83,20 @@ function show({ isNew }) {
   showProblems(fleet.problems);
   showNotes(fleet.notes);
   showReplicas(fleet.replicas, current);
-  for (const link of document.querySelectorAll("nav a")) {
+  for (const link of document.querySelectorAll("nav a[data-view]")) {
     link.setAttribute(
       "aria-current",
       link.dataset.view === (current.view && "groups") ? "page" : "false",
     );
   }
+  document.body.dataset.view = current.view;
   for (const view of document.querySelectorAll("main")) {
     view.hidden = view.id !== (current.view || "nodes");
   }
   if (!current.view) showNodes(fleet.nodes, current);
   details ??= afterNextFrame().then(() => import("./details.js"));
   details.then(
-    ({ showDetails }) => showDetails(fleet.nodes, address.read(), isNew),
+    ({ showDetails }) => showDetails(fleet, address.read(), isNew),
     (error) => console.error(error),
   );
 }

@@ -6,7 +6,7 @@ import { h, render } from "./dom.js";
 import { STATES, stateAt } from "./fleet.js";
 import { stateMark } from "./nodes_view.js";
 import { Document } from "./service.js";
-import { clock, count, duration, since, version } from "./text.js";
+import { breakable, clock, count, duration, since, version } from "./text.js";
 
 const panel = document.getElementById("node");
 const node = new Document(draw);
@@ -57,7 +57,12 @@ function describe(node) {
   const role = node.state === "latest" && listed?.assigned?.role;
   const dump = `config_dump?node_id=${encodeURIComponent(node.id)}`;
   return [
-    h("p", stateMark(role || stateAt(node.state, node.since, clock.now())), " for ", since(node.since)),
+    h(
+      "p",
+      stateMark(role || stateAt(node.state, node.since, clock.now())),
+      " for ",
+      since(node.since),
+    ),
     facts([
       ["Group", group],
       ["Configuration", listed?.assigned?.configuration],
@@ -76,7 +81,9 @@ function describe(node) {
 }
 
 function nameLists(title, lists = []) {
-  return lists.length > 0 && h("section", { "data-key": title }, h("h3", title), lists.map(nameList));
+  return (
+    lists.length > 0 && h("section", { "data-key": title }, h("h3", title), lists.map(nameList))
+  );
 }
 
 function nameList({ type, names, count: total, hint }) {
@@ -172,7 +179,7 @@ function nack({ message, since: start, resources, findings = [] }) {
       since(start),
       " ago",
     ),
-    h("blockquote", message),
+    h("blockquote", breakable(message)),
     findings.length > 0 && [
       h("p", "The schema check finds:"),
       h(

@@ -1,9 +1,11 @@
 // The list of nodes with the reasons and filters above it.
 
 import * as address from "./address.js";
+import { connectHint } from "./commands.js";
 import { h, render } from "./dom.js";
 import { STATES, select, sharedReasons } from "./fleet.js";
 import { List } from "./list.js";
+import { splitNack } from "./nack_text.js";
 import { count, number, shorten, since } from "./text.js";
 
 const FILTERS = ["text", "state", "replica", "group", "type", "publication"];
@@ -73,10 +75,19 @@ function nodeRow(node) {
       ),
     ),
     h("span.group", { role: "gridcell", title: node.group }, shorten(node.group)),
-    h("span.reason", { role: "gridcell", title: node.reason }, node.reason),
+    h("span.reason", { role: "gridcell", title: node.reason }, reasonCell(node)),
     h("span.client", { role: "gridcell", title: node.client }, node.client),
     h("span.since", { role: "gridcell" }, since(node.since)),
   ]);
+}
+
+/** Without enough room, a NACK loses its context before its cause. */
+function reasonCell({ state, reason }) {
+  if (state !== "nacking") return reason;
+  return h(
+    "span.shortened",
+    splitNack(reason).map((part) => h("span", part)),
+  );
 }
 
 /** Shows the most frequent reasons. Each one is a filter that a second click removes. */
@@ -95,7 +106,7 @@ function showReasons(nodes, current) {
             "a",
             { href, title: reason, "aria-current": isChosen && "true" },
             h("b", { class: state }, count(nodes, "node")),
-            h("span", reason),
+            h("span", state === "nacking" ? splitNack(reason) : reason),
           ),
         );
       }),
@@ -168,13 +179,6 @@ function showEmpty(nodes, selected) {
   if (nodes.length > 0) {
     render(empty, h("p", "No node matches these filters."));
   } else {
-    render(
-      empty,
-      h(
-        "p",
-        "Nodes appear here when they connect. A client needs the xDS address of this control plane " +
-          "and a node id in its bootstrap.",
-      ),
-    );
+    render(empty, h("h3", "Connect a node"), connectHint("default"));
   }
 }

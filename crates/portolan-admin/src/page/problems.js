@@ -3,7 +3,7 @@
 import * as address from "./address.js";
 import { action } from "./commands.js";
 import { h, render } from "./dom.js";
-import { count, number, since } from "./text.js";
+import { badge, breakable, capitalize, count, number, since } from "./text.js";
 
 /**
  * @typedef {object} Problem All problems with one cause, see `problems` in `api/v1/fleet`.
@@ -38,6 +38,16 @@ import { count, number, since } from "./text.js";
 /** The number of groups that a line names. */
 const MAX_GROUPS = 5;
 
+const DENIALS = [
+  "source_invalid",
+  "translator_failed",
+  "malformed",
+  "mass_deletion",
+  "endpoint_loss",
+  "inconsistent",
+  "gate_denied",
+];
+
 /**
  * Shows one line for each cause below the headline.
  * @param {Problem[]} problems
@@ -66,9 +76,7 @@ export function showNotes(notes) {
       "Note",
       named.length > 0 && ` for ${named.join(", ")}`,
       more > 0 && ` and ${count(more, "more group")}`,
-      `: ${text}`,
-      until !== null && `, until about ${new Date(until).toLocaleTimeString()}`,
-      ".",
+      `: ${noteText({ text, until })}`,
     );
   });
   render(list, entries);
@@ -84,25 +92,34 @@ export function problemsHeadline(problems) {
   return others.length > 0 ? `${first}, and ${count(others.length, "more problem")}` : first;
 }
 
+/** @param {{ text: string, until: string | null }} note */
+export const noteText = ({ text, until }) =>
+  until === null ? `${text}.` : `${text}, until about ${new Date(until).toLocaleTimeString()}.`;
+
 /**
- * The problems and the findings of one group.
- * @param {{ problems: Problem[], findings: { listed: Finding[], omitted: number } }} group
+ * Whether a problem has stopped a whole change before its publication. `frozen` is `null` if other changes still pass.
+ * @param {Problem} problem
  */
-export function problemSections({ problems, findings: { listed, omitted } }) {
+export const isDenial = ({ cause, frozen, replica }) =>
+  DENIALS.includes(cause) && frozen !== null && replica === null;
+
+/**
+ * The findings or the advisories of one group.
+ * @param {string} title
+ * @param {string} subtitle
+ * @param {{ listed: Finding[], omitted: number }} findings
+ */
+export function findingsSection(title, subtitle, { listed, omitted }) {
+  if (listed.length === 0) return null;
   return h(
-    "div.checked",
-    { "data-key": "problems" },
-    problems.length > 0 && h("section", h("h3", "Problems"), h("ul.problems", problems.map(line))),
-    listed.length > 0 &&
-      h(
-        "section",
-        h("h3", "Findings", h("small", "in the newest checked model")),
-        h(
-          "ul.findings",
-          listed.map(finding),
-          omitted > 0 && h("li.empty", count(omitted, "more finding")),
-        ),
-      ),
+    "section",
+    { "data-key": title },
+    h("h2", title, h("small", subtitle)),
+    h(
+      "ul.findings.panel",
+      listed.map(finding),
+      omitted > 0 && h("li.empty", `${number(omitted)} more`),
+    ),
   );
 }
 
@@ -121,7 +138,7 @@ function line(problem) {
       " for ",
       since(problem.since),
       ": ",
-      h("span.reason", problem.reason),
+      h("span.reason", breakable(problem.reason)),
     ),
     problem.other_reasons.map(({ name, reason }) =>
       h("p", name && [h("span.name", name), ": "], h("span.reason", reason)),
@@ -137,7 +154,7 @@ function line(problem) {
 }
 
 /** @param {Remedy} entry */
-function remedy({ command, group, id }) {
+export function remedy({ command, group, id }) {
   if (group === null) return action(command, { all: true });
   return action(command, id === null ? {} : { id }, group);
 }
@@ -157,7 +174,7 @@ function place({ source, groups, group_count }) {
 }
 
 /** @param {Problem} problem */
-function endpoints({ frozen, withheld, withheld_count }) {
+export function endpoints({ frozen, withheld, withheld_count }) {
   if (frozen === null) return null;
   if (frozen) return h("strong", "Endpoints and secrets are frozen too. ");
   if (withheld_count === 0) return "Endpoints and secrets still follow the model. ";
@@ -170,9 +187,10 @@ function endpoints({ frozen, withheld, withheld_count }) {
 
 /** @param {Finding} entry */
 function finding({ severity, text, remedy, denies }) {
+  const tone = { error: "bad", warning: "warn" }[severity] ?? "plain";
   return h(
     "li",
-    h(`b.${severity}`, denies ? "denied" : severity),
-    h("span", text, remedy !== null && `; ${remedy}`),
+    denies ? badge("bad", "Denied") : badge(tone, capitalize(severity)),
+    h("div", breakable(text), remedy !== null && h("p.empty", `${capitalize(remedy)}.`)),
   );
 }

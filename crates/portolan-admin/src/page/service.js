@@ -95,6 +95,7 @@ export class Document {
       return;
     }
     this.#request?.abort();
+    this.#request = null;
     if (path !== this.path) Object.assign(this, { path, data: null, error: null });
     if (!path) return;
     const request = new AbortController();

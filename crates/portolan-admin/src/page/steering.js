@@ -1,9 +1,9 @@
 // Rollbacks, rollouts and quarantines. They change without a change of any node, so they have their own requests.
 
 import * as address from "./address.js";
+import { asSent, changeList } from "./difference.js";
 import { h, render } from "./dom.js";
 import { noteRollout } from "./head.js";
-import { changeList } from "./history.js";
 import { Document } from "./service.js";
 import { clock, count, duration, number, since } from "./text.js";
 
@@ -66,7 +66,8 @@ function drawBanner() {
   render(
     banner,
     shared.map((it) => {
-      const isMember = ({ group }) => shared.length === 1 ? !own.some(({ name }) => name === group) : it.names.includes(group);
+      const isMember = ({ group }) =>
+        shared.length === 1 ? !own.some(({ name }) => name === group) : it.names.includes(group);
       return line(members(it), it, it.since, isMember, ` of ${count(it.nodes, "node")}`);
     }),
     isJoining && h("li", "Changed groups are about to start a shared rollout"),
@@ -76,37 +77,42 @@ function drawBanner() {
     }),
     unsent,
     // The groups of shared rollouts come last in the list.
-    omitted > 0 && own.includes(groups.at(-1)) && h("li.empty", count(omitted, "more steered group")),
+    omitted > 0 &&
+      own.includes(groups.at(-1)) &&
+      h("li.empty", count(omitted, "more steered group")),
   );
 }
 
 const link = (name) => h("a.name", { href: address.link({ view: "group", name }) }, name);
 
 /** The steps of a rollout with the nodes of each one. The current step has the time until the next. */
-function steps({ step, soak_ends, waits_for }, nodes) {
+export function steps({ step, soak_ends, waits_for }, nodes) {
   const left = Date.parse(soak_ends) - clock.now();
   const wait = left > 0 ? `next step in ${duration(left)}` : "waits for its canaries";
   const entry = ({ percent, soak_seconds }, at) => {
-    const names = nodes.filter((node) => node.assigned.step === at + 1).map((node) => node.id);
+    const names = nodes.filter((node) => node.assigned?.step === at + 1).map((node) => node.id);
     const more = names.length > MAX_NAMES ? ", …" : "";
     const isCurrent = at + 1 === step;
     return h(
       "li",
-      { "aria-current": isCurrent && "step" },
-      `${at + 1}. ${percent === null ? "labelled" : `${percent} %`}: ${count(names.length, "node")}`,
+      { "aria-current": isCurrent && "step", class: at + 1 < step && "passed" },
+      h("strong", `Step ${at + 1}: ${percent === null ? "labelled nodes" : `${percent} %`}`),
+      count(names.length, at === 0 ? "node" : "more node"),
       names.length > 0 && ` (${names.slice(0, MAX_NAMES).join(", ")}${more})`,
       at + 1 < step && ", passed",
       isCurrent && `, ${waits_for ? `waits for ${waits_for}` : wait}`,
       at + 1 > step && soak_seconds > 0 && `, soaks for ${duration(soak_seconds * 1000)}`,
     );
   };
-  return h("ol.steps", overview.data.plan.map(entry));
+  return h("ol.steps", overview.data?.plan.map(entry));
 }
 
 /** The change that the nodes of a rolled-back group would get from a release. */
 function release(difference, group) {
   const history = group && `api/v1/groups/${encodeURIComponent(group.name)}/history`;
-  const path = group ? `${history}/diff?from=${group.served}&to=${group.model}&as_sent` : null;
+  const path = group
+    ? `${history}/diff?from=${group.served}&to=${group.model}${asSent(group)}`
+    : null;
   if (path !== difference.path) difference.load(path);
   if (!difference.data) return null;
   const title = h("b", "A release would send");
@@ -116,21 +122,10 @@ function release(difference, group) {
 const partName = ({ type, name, virtual_host }) =>
   `${virtual_host === null ? "" : `virtual host ${virtual_host} of `}${type} ${name}`;
 
-/** The quarantine and the decisions of a group. */
-export function steeringSections(name) {
-  const group = details.data;
-  if (group?.name !== name) return null;
-  const decisions = group.events.map(({ at, text }) => [text, since(at)]);
-  return h(
-    "div.steered",
-    { "data-key": "steering" },
-    group.quarantine.length > 0 &&
-      h("section", h("h3", "Quarantine"), h("ul", group.quarantine.map(quarantined))),
-    decisions.length > 0 && section("Decisions", ["Decision", "Age"], decisions),
-  );
-}
+/** The rollout, rollback, quarantine and decisions of the open group. `null` while they load, and without steering. */
+export const steeringOf = (name) => (details.data?.name === name ? details.data : null);
 
-const quarantined = (part) =>
+export const quarantined = (part) =>
   h(
     "li",
     h("b", partName(part)),
@@ -139,9 +134,3 @@ const quarantined = (part) =>
     h("blockquote", part.error),
     part.withheld_with.length > 0 && `Withheld with it: ${part.withheld_with.join(", ")}.`,
   );
-
-function section(title, columns, rows) {
-  const row = (tag, cells) => h("tr", ...cells.map((cell) => h(tag, cell)));
-  const body = rows.map((cells) => row("td", cells));
-  return h("section", h("h3", title), h("table", h("thead", row("th", columns)), h("tbody", body)));
-}

@@ -8,6 +8,21 @@ export const number = (value) => String(value).replace(/\B(?=(\d{3})+$)/g, ",");
 /** "1 node", "2 nodes". */
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
 
+export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** A status as a coloured word. group.css has the tones. */
+export const badge = (tone, text) => h(`span.badge.${tone}`, text);
+
+/** The number of places at which `breakable` lets a text wrap. Each one is an element. */
+const MAX_BREAKS = 40;
+
+/** Lets a long path wrap after a dot or a slash, instead of in the middle of a word. */
+export function breakable(text) {
+  const parts = text.split(/(?<=[\w\]][./])(?=[a-z])/i);
+  const first = parts.slice(0, MAX_BREAKS).map((part) => [h("wbr"), part]);
+  return [first, parts.slice(MAX_BREAKS).join("")];
+}
+
 /** A duration in its largest unit: "12 s", "4 min", "3 h", "9 d". */
 export function duration(milliseconds) {
   const seconds = Math.max(0, Math.floor(milliseconds / 1000));
@@ -56,6 +71,9 @@ export function since(iso) {
   if (Number.isNaN(start)) return null;
   return h("time", { datetime: iso, title: iso }, duration(clock.now() - start));
 }
+
+/** "4 min ago". */
+export const ago = (iso) => iso && h("span.ago", since(iso), " ago");
 
 /** Updates all elements of `since` in the document. */
 export function updateTimes() {

@@ -17,7 +17,7 @@
 //! Clusters whose name starts with `invalid` have an invalid field, and clients NACK them. If the name starts with `slow`,
 //! clients do not answer. The group `grpc` has a listener for gRPC clients. The translator `fails`, `panics` or `hangs`
 //! for a cluster with this name. The cluster `missing` has only a route, and `torn` a malformed body. A cluster has as
-//! many endpoints as a number after `*` in its name, or else one.
+//! many endpoints as a number after `*` in its name, or else one. The route to `slashless` matches no request.
 
 mod client;
 mod faults;
@@ -31,6 +31,7 @@ use clap::Parser;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan::admin::{Commands, Replica, Token};
 use portolan::consistency::Checks;
+use portolan::consistency::schema::RegexLimit;
 use portolan::core::well_known::CLUSTER;
 use portolan::core::{NodeHash, Resource};
 use portolan::prelude::*;
@@ -54,6 +55,9 @@ struct Args {
     /// Use every kind of gate, and allow rollbacks.
     #[arg(long, conflicts_with = "steering")]
     guarded: bool,
+    /// Run all checks, which also find settings without effect.
+    #[arg(long)]
+    all_checks: bool,
 }
 
 /// The clusters of each group.
@@ -84,6 +88,9 @@ async fn main() -> Result<(), TestError> {
             .with_checks(Checks::strict())
             .with_gate(ByName)
             .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard));
+    }
+    if args.all_checks {
+        plane = plane.with_all_checks(RegexLimit::RAISED);
     }
     let plane = plane.start();
     let (source, state) = watch::channel(String::new());
@@ -159,9 +166,10 @@ fn translate(model: &Clusters, group: &String, out: &mut SnapshotBuilder) -> Res
     let clusters = clusters
         .iter()
         .map(|name| name.split_once('*').unwrap_or((name, "1")));
-    let routes = clusters
-        .clone()
-        .map(|(name, _)| build::prefix_route(format!("/{name}/"), name));
+    let routes = clusters.clone().map(|(name, _)| match name {
+        "slashless" => build::prefix_route(name, name),
+        _ => build::prefix_route(format!("/{name}/"), name),
+    });
     let all = build::virtual_host("all", ["*"], routes);
     let address = (Ipv4Addr::LOCALHOST, 0).into();
     let listener = match group.as_str() {

@@ -1,0 +1,79 @@
+// The difference between two configurations: the changed fields, and their effect on requests and connections.
+
+import { h } from "./dom.js";
+import { changedRequests } from "./explain.js";
+import { breakable, count } from "./text.js";
+
+/**
+ * @typedef {object} Change
+ * @property {string} change
+ * @property {string} type
+ * @property {string} name
+ * @property {{ path: string, before: unknown, after: unknown }[]} fields
+ * @property {number} omitted_fields
+ */
+
+/** @typedef {{ listener: string | null, filter_chain: string | null }} Drain */
+
+/** @typedef {{ changes: Change[], omitted: number, drains: Drain[], omitted_drains: number, also_changed: string | null, requests?: import("./explain.js").Impact }} Difference */
+
+/** The number of listed resources, and of listed drains. */
+const MAX_LISTED = 30;
+/** A longer value is indented over several lines. */
+const MAX_INLINE = 40;
+
+/** @param {Difference} data */
+export function changeList(data) {
+  if (data.changes.length === 0) return h("p.empty", "No resource differs.");
+  const more = data.changes.length + data.omitted - MAX_LISTED;
+  return [
+    h("ul.fields", data.changes.slice(0, MAX_LISTED).map(resource)),
+    more > 0 && h("p.empty", count(more, "more resource")),
+    h("h4", "Effect on a node that applies it"),
+    changedRequests(data.requests),
+    drains(data),
+  ];
+}
+
+/** @param {Change} entry */
+function resource({ change, type, name, fields, omitted_fields }) {
+  const isOpaque = change === "changed" && fields.length === 0;
+  return h(
+    "li",
+    h("header", `${change} ${type} `, h("b", name)),
+    fields.map(({ path, before, after }) =>
+      h("div", h("code", breakable(path)), side("del", before), side("ins", after)),
+    ),
+    isOpaque && h("p.empty", "Only its version, or redacted or unknown fields differ."),
+    omitted_fields > 0 && h("p.empty", count(omitted_fields, "more field")),
+  );
+}
+
+/**
+ * @param {string} tag
+ * @param {unknown} value
+ */
+function side(tag, value) {
+  if (value === null) return null;
+  const inline = JSON.stringify(value);
+  return h(tag, breakable(inline.length > MAX_INLINE ? JSON.stringify(value, null, 2) : inline));
+}
+
+/** @param {Difference} data */
+function drains({ drains, omitted_drains }) {
+  if (drains.length === 0) return h("p.drains", "No listener drains its connections.");
+  const names = drains.slice(0, MAX_LISTED).map(({ listener, filter_chain }) => {
+    if (filter_chain === null) return `listener ${listener}`;
+    return `filter chain ${filter_chain}${listener === null ? "" : ` of listener ${listener}`}`;
+  });
+  const more = drains.length + omitted_drains - names.length;
+  const end = more > 0 ? ` and ${more} more.` : ".";
+  return h("p.drains", `Envoy drains the connections of ${names.join(", ")}${end}`);
+}
+
+/**
+ * The parameter for a difference without quarantined changes. The server ignores its value, which reloads the difference
+ * when the quarantine grows or ends.
+ * @param {{ quarantine: object[] }} steering
+ */
+export const asSent = ({ quarantine }) => `&as_sent=${quarantine.length}`;

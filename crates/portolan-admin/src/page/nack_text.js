@@ -1,0 +1,32 @@
+// Shortens a NACK without losing its cause. Envoy writes the context first and the cause last.
+
+/** The context can be a dump of the whole resource. */
+const MAX_CONTEXT = 120;
+const PREAMBLE = /Error adding\/updating (?:listener|cluster)\(s\) /;
+/** The innermost error of Envoy's field validation, which can come before or after that dump. */
+const CONSTRAINT = /ValidationError\.([\w[\]]+: (?!embedded message).*?)\)(?:$|[:;,] |\\n)/;
+
+/**
+ * Splits a node's reason into its context and its cause, such as "LDS NACK: web: cannot bind ':80': " and "Permission denied".
+ * @param {string} reason
+ * @returns {[string, string]}
+ */
+export function splitNack(reason) {
+  const text = reason.replace(PREAMBLE, "");
+  const constraint = CONSTRAINT.exec(text);
+  if (constraint) return [text.slice(0, text.indexOf(": ") + 2), constraint[1]];
+  const parts = text.replaceAll("\\n", "; ").split(/(?<=: )/);
+  // A last part without a space is only a value, as in "Invalid path: /ca.pem".
+  let start = parts.length - 1;
+  while (start > 1 && !parts[start].trim().includes(" ")) start -= 1;
+  const context = parts.slice(0, start).join("");
+  const isLong = context.length > MAX_CONTEXT;
+  const shown = isLong ? context.slice(0, MAX_CONTEXT).replace(/\S*$/, "… ") : context;
+  return [shown, parts.slice(start).join("")];
+}
+
+/**
+ * Whether `splitNack` leaves out more than Envoy's preamble.
+ * @param {string} reason
+ */
+export const isShortened = (reason) => splitNack(reason).join("") !== reason.replace(PREAMBLE, "");
