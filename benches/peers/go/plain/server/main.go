@@ -1,0 +1,54 @@
+// A straightforward go-control-plane server, which rebuilds all resources and sets a new snapshot for each edit.
+// Its arguments and commands are described in benches/plain/src/main.rs.
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
+
+	"portolan-peer/internal/peer"
+)
+
+// group is the node.cluster of all proxies.
+const group = "group-0"
+
+func main() {
+	if len(os.Args) < 3 {
+		log.Fatal("usage: server SERVICES DIRECTORY [reuse]")
+	}
+	services := newServices(peer.Must(strconv.Atoi(os.Args[1])))
+	translator := gateway{
+		certificateChain: peer.Must(os.ReadFile(filepath.Join(os.Args[2], "chain.pem"))),
+		privateKey:       peer.Must(os.ReadFile(filepath.Join(os.Args[2], "key.pem"))),
+	}
+	snapshots := cache.NewSnapshotCache(false, byCluster{}, nil)
+	for _, variant := range os.Args[3:] {
+		if variant != "reuse" {
+			log.Fatal("unknown variant: ", variant)
+		}
+		snapshots = cache.NewSnapshotCache(false, byCluster{}, nil, cache.WithReuseUnchangedResources())
+	}
+	peer.Serve("127.0.0.1:0", "", snapshots)
+
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		kind, number, _ := strings.Cut(lines.Text(), " ")
+		services = edit(services, kind, peer.Must(strconv.Atoi(number)))
+		snapshot := peer.Must(cache.NewSnapshot(number, translator.translate(services)))
+		peer.Check(snapshot.Consistent())
+		peer.Check(snapshots.SetSnapshot(context.Background(), group, snapshot))
+		fmt.Println(number)
+	}
+}
+
+type byCluster struct{}
+
+func (byCluster) ID(node *core.Node) string { return node.GetCluster() }
