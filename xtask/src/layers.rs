@@ -172,6 +172,7 @@ const LEAVES: &[&str] = &[
     "portolan-examples",
     "portolan-fuzz-targets",
     "portolan-load",
+    "portolan-plain",
     "portolan-quickstart",
     "portolan-test-features",
     "portolan-tests",

@@ -1,8 +1,8 @@
-//! Measures a server with thousands of clients.
+//! Builds and runs the benchmarks that connect clients to a server.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
-use crate::program::{self, Profile};
+use crate::program::{self, Profile, Program};
 use crate::workspace::{Workspace, succeed};
 use crate::{go, grpc, interop};
 
@@ -47,4 +47,24 @@ pub(crate) fn scale(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     let mut scale = workspace.command(&program.to_string_lossy());
     scale.arg("--envoy").arg(interop::envoy(workspace)?);
     succeed(scale.arg("--python").arg(python).args(arguments))
+}
+
+/// Runs the benchmark in `benches/plain`. It requires Go, because its simulated proxies are a Go program.
+pub(crate) fn plain(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    let mut driver = workspace.command("python3");
+    driver.args(["-B", "benches/plain/compare.py"]);
+    if arguments.contains(&"--help") {
+        return succeed(driver.arg("--help"));
+    }
+    for name in ["server", "proxies"] {
+        let directory = format!("benches/peers/go/plain/{name}");
+        let program = go::build(workspace, &directory, &format!("go-plain-{name}"))?;
+        driver.arg(format!("--go-{name}")).arg(program);
+    }
+    let mut cargo = workspace.cargo(["build", "--quiet", "--release", "-p", "portolan-plain"]);
+    // This variable would add the features that other packages select.
+    cargo.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
+    let mut programs = Program::build(&mut cargo)?;
+    let server = programs.pop().context("cargo did not build plain-server")?;
+    succeed(driver.arg("--server").arg(server.path).args(arguments))
 }

@@ -102,6 +102,7 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest),
         ["traffic", "--steering"] => traffic::steering(&workspace).map(drop),
         [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
+        ["plain", rest @ ..] => load::plain(&workspace, rest),
         ["sidecars", rest @ ..] => load::sidecars(&workspace, rest),
         ["scale", rest @ ..] => load::scale(&workspace, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
@@ -157,6 +158,10 @@ const CHORES: &[(&str, &str)] = &[
     (
         "compare",
         "measure pushes beside go-control-plane, plain tonic and raw TCP; --release builds faster",
+    ),
+    (
+        "plain",
+        "compare a plain translator with a straightforward Go program; --help lists the options",
     ),
     (
         "scale",
