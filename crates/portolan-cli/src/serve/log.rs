@@ -171,12 +171,7 @@ impl Visit for Fields {
         let reworded = ADVICE
             .iter()
             .fold(value.to_owned(), |text, (from, to)| text.replace(from, to));
-        // The event of a NACK has the client's message beside its own.
-        let name = match field.name() {
-            "message" if self.0.contains_key("message") => "error",
-            name => name,
-        };
-        self.0.insert(name.to_owned(), reworded.into());
+        self.0.insert(field.name().to_owned(), reworded.into());
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
