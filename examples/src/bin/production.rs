@@ -61,11 +61,12 @@ impl Translator<Services, String> for Gateway {
         out: &mut SnapshotBuilder,
     ) -> Result<(), ResourceError> {
         let mut routes = Vec::new();
-        // Envoy takes the first route that matches, so `/web2` must precede `/web`.
+        // Envoy takes the first route that matches, so `/web/v2` must precede `/web`.
         for (name, endpoints) in services.iter().rev() {
             out.add(&build::eds_cluster(name))?
                 .add(&build::assignment(name, endpoints.iter().copied()))?;
-            routes.push(build::prefix_route(format!("/{name}"), name));
+            // A plain prefix would also send `/web2` to `web`.
+            routes.push(build::prefix_route("/", name).with_path_segments(format!("/{name}")));
         }
         let host = build::virtual_host("all", ["*"], routes);
         out.add(&build::http_listener("ingress", self.listen, "routes"))?

@@ -4,7 +4,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use portolan::core::well_known::CLUSTER;
+use portolan::core::well_known::{CLUSTER, LISTENER, ROUTE};
+use portolan::core::{Resource, ResourceError, SnapshotBuilder};
+use portolan::testing::Translation;
 use portolan::types::envoy::config::core::v3::Node;
 use portolan_examples::{DemoClient, node};
 use portolan_harness::{Program, exchange};
@@ -42,6 +44,16 @@ async fn production() {
         cluster: "edge".to_owned(),
         ..node("proxy")
     };
+    let served = served_routing(xds, &edge).await;
+    for (path, reaches_web) in [("/web", true), ("/web/cart", true), ("/web2", false)] {
+        let url = format!("http://127.0.0.1:10000{path}");
+        assert_eq!(
+            served.explain(&url).unwrap().clusters() == ["web"],
+            reaches_web,
+            "{path}"
+        );
+    }
+
     let mut client = DemoClient::connect(xds, edge).await.unwrap();
     client.subscribe(&CLUSTER, &["*"]).await;
     assert_eq!(client.next_update().await.unwrap().resources[0].name, "web");
@@ -61,4 +73,23 @@ async fn production() {
     assert_eq!(removal.unwrap().unwrap().removed_resources, ["api"]);
     assert!(exchange(metrics, "GET /metrics", &[], "").contains("portolan_acks_total"));
     program.interrupt();
+}
+
+/// Fetches the resources that determine where a proxy sends a request.
+async fn served_routing(xds: SocketAddr, proxy: &Node) -> Translation {
+    let mut resources = Vec::new();
+    for (type_url, name) in [(LISTENER, "ingress"), (ROUTE, "routes"), (CLUSTER, "web")] {
+        let mut client = DemoClient::connect(xds, proxy.clone()).await.unwrap();
+        client.subscribe(&type_url, &[name]).await;
+        let received = client.next_update().await.unwrap().resources.remove(0);
+        let body = received.resource.unwrap().value;
+        resources.push(Resource::builder(type_url, name, body).build().unwrap());
+    }
+    let copy = move |(): &(), (): &(), out: &mut SnapshotBuilder| {
+        for resource in &resources {
+            out.insert_shared(resource.clone())?;
+        }
+        Ok::<_, ResourceError>(())
+    };
+    Translation::new(&copy, &(), &()).unwrap()
 }
