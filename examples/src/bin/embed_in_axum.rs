@@ -9,6 +9,10 @@
 //!
 //! Each backend that you post becomes a cluster. A built-in xDS client prints the clusters that it receives. Ctrl-C
 //! closes the xDS streams, then stops the server. An optional argument sets the listen address.
+//!
+//! Portolan serves the router, because `axum::serve` has no HTTP/2 keepalive: a frozen proxy would appear connected
+//! forever and block shutdown. If your routes need WebSockets or `ConnectInfo`, keep `axum::serve` for them and serve
+//! xDS on a dedicated port.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -16,14 +20,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
-use axum::extract::{ConnectInfo, Path, State};
-use axum::http::{Extensions, StatusCode};
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
 use axum::routing::{get, post};
-use portolan::core::Peer;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
 use portolan_examples::{DemoClient, node};
-use tokio::net::TcpListener;
 use tonic::Status;
 
 type Backends = BTreeSet<SocketAddr>;
@@ -59,20 +61,11 @@ async fn nodes(State(app): State<Arc<App>>) -> String {
     app.plane.snapshots().groups().join("\n")
 }
 
-/// Reads the client address that axum puts into the extensions. Without it, logs and status have no peer address.
-fn peer(extensions: &Extensions) -> Peer {
-    match extensions.get::<ConnectInfo<SocketAddr>>() {
-        Some(ConnectInfo(address)) => Peer::unknown().with_address(*address),
-        None => Peer::unknown(),
-    }
-}
-
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let plane = ControlPlane::builder(NodeId::default(), clusters)
-        .with_server(|server| server.with_peer(peer))
-        .start();
+    let plane = ControlPlane::builder(NodeId::default(), clusters).start();
     let xds = plane.xds().clone();
+    // Load your stored backends here. Otherwise, the first POST after a restart removes all other clusters.
     let backends = Mutex::default();
     let router = Router::new()
         .route("/backends/{backend}", post(add_backend))
@@ -82,8 +75,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .merge(xds.routes().into_axum_router().reset_fallback());
 
     let address = std::env::args().nth(1);
-    let listener = TcpListener::bind(address.as_deref().unwrap_or("127.0.0.1:18000")).await?;
-    let address = listener.local_addr()?;
+    let incoming = Incoming::bind(address.as_deref().unwrap_or("127.0.0.1:18000"))?;
+    let address = incoming.local_addr()?;
     println!("serving on {address}");
     tokio::spawn(async move {
         if let Err(status) = follow(address).await {
@@ -91,9 +84,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     });
 
-    let app = router.into_make_service_with_connect_info::<SocketAddr>();
-    axum::serve(listener, app)
-        .with_graceful_shutdown(xds.drain_after(shutdown_signal()))
+    xds.serve(incoming)
+        .with_transport(xds.transport().accept_http1(true))
+        .with_routes(router.into())
+        .until(shutdown_signal())
         .await?;
     println!("stopped");
     Ok(())

@@ -48,6 +48,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     print("update a batch", move_all_of_seven(&writer)?);
     cart.receive().await?;
+
+    // Envoy keeps using the endpoints of a removed assignment. Empty it to stop traffic, and remove it only after
+    // its cluster has been deleted.
+    let empty = build::assignment("blue-42", []).to_resource();
+    print("empty blue-42", writer.upsert(empty)?);
+    search.receive().await?;
     print("remove blue-42", writer.remove("blue-42"));
     search.receive().await?;
 

@@ -4,15 +4,14 @@
 //! cargo run -p portolan-examples --bin load_reports
 //! ```
 //!
-//! The service `web` runs in two zones. Zone `small` can serve 100 requests per second, zone `large` 300. A built-in client
-//! sends 400 requests per second, distributes them by the weights of the zones, and reports the load. After each report,
-//! the control plane reduces the weight of an overloaded zone.
+//! The service `web` runs in two zones. Zone `small` can serve 100 requests per second, zone `large` 300. The zones
+//! share traffic equally until `small` is full, and `large` takes the excess. Twenty built-in clients report a
+//! changing load, and the control plane adjusts the weights.
 
-use std::collections::BTreeMap;
-use std::error::Error;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use portolan::core::node_hash::Constant;
 use portolan::core::well_known::ENDPOINT;
 use portolan::prelude::*;
 use portolan::server::LoadReports;
@@ -28,119 +27,148 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
 
 /// The requests per second that each zone can serve.
-const CAPACITY: [(&str, f64); 2] = [("large", 300.0), ("small", 100.0)];
+const SMALL_CAPACITY: f64 = 100.0;
+const LARGE_CAPACITY: f64 = 300.0;
 
-/// The model: the weight of each zone.
-type Weights = BTreeMap<String, u32>;
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const CLIENTS: u32 = 20;
 
-fn translate(
-    weights: &Weights,
-    _node: &String,
-    out: &mut SnapshotBuilder,
-) -> Result<(), ResourceError> {
-    let zones = weights.iter().map(|(name, weight)| {
-        let endpoint = SocketAddr::from(([127, 0, 0, 1], 9001));
-        build::zone(name, [endpoint]).with_weight(*weight)
-    });
-    out.add(&build::zoned_assignment("web", zones))?;
+/// The model: the weight of each zone, in percent.
+#[derive(Clone, Copy, PartialEq)]
+struct Weights {
+    small: u32,
+    large: u32,
+}
+
+impl Weights {
+    /// Computes the weights from the total requests per second.
+    ///
+    /// The result does not depend on the previous weights. Reports lag behind a change, so repeatedly reducing an
+    /// overloaded zone's weight would correct the same overload many times.
+    fn for_demand(demand: f64) -> Self {
+        // If both zones are full, they share the overload in proportion to their capacity.
+        let min_share = SMALL_CAPACITY / (SMALL_CAPACITY + LARGE_CAPACITY);
+        let share = (SMALL_CAPACITY / demand.max(1.0)).clamp(min_share, 0.5);
+        let small = (100.0 * share).round() as u32;
+        Self {
+            small,
+            large: 100 - small,
+        }
+    }
+
+    /// Envoy applies zone weights only if the cluster enables locality-weighted load balancing.
+    fn assignment(self) -> ClusterLoadAssignment {
+        let zone = |name, port| build::zone(name, [SocketAddr::from(([127, 0, 0, 1], port))]);
+        let small = zone("small", 9001).with_weight(self.small);
+        let large = zone("large", 9002).with_weight(self.large);
+        build::zoned_assignment("web", [large, small])
+    }
+}
+
+fn translate(weights: &Weights, (): &(), out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+    out.add(&weights.assignment())?;
     Ok(())
 }
 
-/// Publishes new weights after each report.
-async fn balance(plane: &ControlPlane<Weights, String>, loads: &LoadReports, mut weights: Weights) {
-    let mut reports = loads.subscribe();
-    while reports.next().await.is_some() {
-        for (locality, load) in loads.of_cluster("web") {
-            let served = load.succeeded + load.failed;
-            let capacity = CAPACITY.iter().find(|(name, _)| *name == locality.zone());
-            if let (Some((_, capacity)), Some(weight)) =
-                (capacity, weights.get_mut(locality.zone()))
-                && served > *capacity
-            {
-                *weight = (f64::from(*weight) * capacity / served).max(1.0) as u32;
-            }
-        }
-        if let Err(error) = plane.publish(weights.clone()).await {
-            eprintln!("{error}");
-        }
+/// Publishes new weights on a timer, so that the number of publications does not grow with the fleet.
+async fn balance(plane: &ControlPlane<Weights, ()>, loads: &LoadReports) -> Result<(), BoxError> {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let zones = loads.of_cluster("web");
+        let demand = zones
+            .values()
+            .map(|load| load.succeeded + load.failed)
+            .sum();
+        plane
+            .publisher()
+            .update_with(Weights::for_demand(demand), Change::endpoints())?;
     }
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
-    let plane = ControlPlane::builder(NodeId::default(), translate).start();
-    let weights = CAPACITY.map(|(name, _)| (name.to_owned(), 1000));
-    plane.publish(Weights::from(weights.clone())).await?;
+async fn main() -> Result<(), BoxError> {
+    let plane = ControlPlane::builder(Constant::new(()), translate).start();
+    plane.publish(Weights::for_demand(0.0)).await?;
 
-    let loads = plane.xds().load_reports(Duration::from_secs(10));
+    let loads = plane.xds().load_reports(REPORT_INTERVAL);
     let routes = plane.xds().routes().add_service(loads.service());
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let server = incoming.local_addr()?;
     let serve = plane.serve(incoming).with_routes(routes);
     tokio::spawn(serve.until(shutdown_signal()));
     tokio::select! {
-        () = balance(&plane, &loads, weights.into()) => Ok(()),
-        result = be_a_client(server) => result,
+        result = balance(&plane, &loads) => result,
+        result = simulate_clients(server) => result,
     }
 }
 
-async fn be_a_client(server: SocketAddr) -> Result<(), Box<dyn Error>> {
-    let mut client = DemoClient::connect(server, node("proxy")).await?;
+async fn simulate_clients(server: SocketAddr) -> Result<(), BoxError> {
+    // All clients receive the same weights, so one discovery stream stands in for all of them.
+    let mut client = DemoClient::connect(server, node("proxy-0")).await?;
     client.subscribe(&ENDPOINT, &["web"]).await;
-    let (reports, outbound) = mpsc::channel(1);
-    let first = LoadStatsRequest {
-        node: Some(node("proxy")),
-        ..LoadStatsRequest::default()
-    };
-    reports.send(first).await?;
-    let channel = Endpoint::from_shared(format!("http://{server}"))?.connect_lazy();
-    let opened = LoadReportingServiceClient::new(channel)
-        .stream_load_stats(ReceiverStream::new(outbound))
-        .await?;
-    let _instructions = opened.into_inner().message().await?;
+    let mut assignment = next_assignment(&mut client).await?;
 
-    for _ in 0..4 {
-        let response = client.next().await?.ok_or("the server closed the stream")?;
-        client.accept(&response).await;
-        let assignment = response
-            .resources
-            .first()
-            .and_then(|web| web.resource.as_ref());
-        let assignment = assignment.ok_or("the response has no endpoints")?;
-        let load = distribute(400, &ClusterLoadAssignment::decode(&*assignment.value)?);
-        for zone in &load.upstream_locality_stats {
-            let name = zone.locality.as_ref().map_or("", |locality| &locality.zone);
-            println!(
-                "zone {name} serves {} requests/s",
-                zone.total_successful_requests
-            );
-        }
-        let report = LoadStatsRequest {
-            node: None,
-            cluster_stats: vec![load],
+    let channel = Endpoint::from_shared(format!("http://{server}"))?.connect_lazy();
+    let mut service = LoadReportingServiceClient::new(channel);
+    let mut streams = Vec::new();
+    for number in 0..CLIENTS {
+        let (reports, outbound) = mpsc::channel(1);
+        let first = LoadStatsRequest {
+            node: Some(node(&format!("proxy-{number}"))),
+            ..LoadStatsRequest::default()
         };
-        reports.send(report).await?;
+        reports.send(first).await?;
+        let instructions = service
+            .stream_load_stats(ReceiverStream::new(outbound))
+            .await?;
+        streams.push((reports, instructions));
+    }
+
+    for demand in [400_u32, 250, 800, 100] {
+        let requests = u64::from(demand) * REPORT_INTERVAL.as_secs() / u64::from(CLIENTS);
+        let load = ClusterStats {
+            cluster_name: "web".to_owned(),
+            upstream_locality_stats: distribute(requests, &assignment),
+            load_report_interval: REPORT_INTERVAL.try_into().ok(),
+            ..ClusterStats::default()
+        };
+        for (reports, _) in &streams {
+            let report = LoadStatsRequest {
+                node: None,
+                cluster_stats: vec![load.clone()],
+            };
+            reports.send(report).await?;
+        }
+        // Skip any weights that were computed from only some of these reports.
+        while assignment != Weights::for_demand(demand.into()).assignment() {
+            assignment = next_assignment(&mut client).await?;
+        }
+        println!("{CLIENTS} clients send {demand} requests/s");
+        for zone in distribute(demand.into(), &assignment) {
+            let name = zone.locality.unwrap_or_default().zone;
+            println!("  zone {name} serves {}", zone.total_successful_requests);
+        }
     }
     Ok(())
 }
 
-/// The load after a second with this number of requests.
-fn distribute(requests: u64, assignment: &ClusterLoadAssignment) -> ClusterStats {
-    let weight = |weight: Option<u32>| u64::from(weight.unwrap_or_default());
-    let zones = &assignment.endpoints;
-    let total: u64 = zones
-        .iter()
-        .map(|zone| weight(zone.load_balancing_weight))
-        .sum();
-    let served = zones.iter().map(|zone| UpstreamLocalityStats {
-        locality: zone.locality.clone(),
-        total_successful_requests: requests * weight(zone.load_balancing_weight) / total.max(1),
-        ..UpstreamLocalityStats::default()
-    });
-    ClusterStats {
-        cluster_name: assignment.cluster_name.clone(),
-        upstream_locality_stats: served.collect(),
-        load_report_interval: Duration::from_secs(1).try_into().ok(),
-        ..ClusterStats::default()
+async fn next_assignment(client: &mut DemoClient) -> Result<ClusterLoadAssignment, BoxError> {
+    let resources = client.next_update().await?.resources;
+    let body = resources.into_iter().find_map(|web| web.resource);
+    let body = body.ok_or("the response has no endpoints")?;
+    Ok(ClusterLoadAssignment::decode(body.value)?)
+}
+
+/// Splits requests between the zones according to their weights.
+fn distribute(requests: u64, assignment: &ClusterLoadAssignment) -> Vec<UpstreamLocalityStats> {
+    let mut zones = Vec::new();
+    for zone in &assignment.endpoints {
+        let percent = u64::from(zone.load_balancing_weight.unwrap_or_default());
+        zones.push(UpstreamLocalityStats {
+            locality: zone.locality.clone(),
+            total_successful_requests: requests * percent / 100,
+            ..UpstreamLocalityStats::default()
+        });
     }
+    zones
 }

@@ -19,7 +19,6 @@ use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
 use portolan::translator::{Publisher, WaitScope};
 use portolan_examples::{DemoClient, node};
-use tokio::net::TcpListener;
 
 /// Builds a cluster for each name in the model.
 fn clusters(
@@ -45,8 +44,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let plane = ControlPlane::builder(NodeId::default(), clusters).start();
 
     let address = std::env::args().nth(1);
-    let listener = TcpListener::bind(address.as_deref().unwrap_or("127.0.0.1:18000")).await?;
-    let address = listener.local_addr()?;
+    let incoming = Incoming::bind(address.as_deref().unwrap_or("127.0.0.1:18000"))?;
+    let address = incoming.local_addr()?;
     println!("serving on {address}");
     let publisher = plane.publisher().clone();
     tokio::spawn(async move {
@@ -55,16 +54,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     });
 
-    let page = move || async move {
-        recorder.run_upkeep();
-        recorder.render()
-    };
+    // Histogram samples accumulate until upkeep runs, so run it even if nothing scrapes the page.
+    let upkeep = recorder.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            upkeep.run_upkeep();
+        }
+    });
+    let page = move || async move { recorder.render() };
     let xds = plane.xds();
     let router = Router::new()
         .route("/metrics", get(page))
         .merge(xds.routes().into_axum_router().reset_fallback());
-    axum::serve(listener, router)
-        .with_graceful_shutdown(xds.drain_after(shutdown_signal()))
+    // `axum::serve` has no HTTP/2 keepalive, so a frozen proxy would block its shutdown.
+    xds.serve(incoming)
+        .with_transport(xds.transport().accept_http1(true))
+        .with_routes(router.into())
+        .until(shutdown_signal())
         .await?;
     println!("stopped");
     Ok(())

@@ -8,10 +8,9 @@
 //! There are two regions. A new model removes a service in one region but keeps its route, and moves a service in the
 //! other. A dry run reports the error without publishing. When the model is published anyway, the gate denies the
 //! first region, whose proxies keep their configuration, and the second region is updated. Finally, the route is
-//! removed too.
+//! removed too, and a misspelt region shows what happens to an unknown group.
 
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::net::SocketAddr;
 
 use portolan::consistency::{Checks, Finding, FindingKind, Policy, Report};
@@ -19,7 +18,7 @@ use portolan::core::Snapshot;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
 use portolan::resources::EnvoyReferences;
-use portolan::translator::{Outcome, PublishError};
+use portolan::translator::{NoSuchGroup, Outcome, PublishError};
 use portolan_examples::{DemoClient, node};
 use tonic::Status;
 
@@ -35,16 +34,17 @@ struct Region {
 }
 
 /// Translates one region. The group key is the node id, which is the name of the region here.
-fn translate(fleet: &Fleet, name: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
-    let Some(region) = fleet.get(name) else {
-        return Ok(());
-    };
+fn translate(fleet: &Fleet, name: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    // For a mislabelled proxy, `Ok` would publish an empty snapshot, and any other error would fail every `publish`.
+    // `NoSuchGroup` bypasses the mass deletion guard, so publish only completely loaded models.
+    let region = fleet.get(name).ok_or(NoSuchGroup)?;
     for (service, address) in &region.services {
         out.add(&build::static_cluster(*service, [*address]))?;
     }
     // Envoy takes the first route that matches, so `/cart` must come before `/`.
     let routes = region.routes.iter().rev();
-    let routes = routes.map(|(prefix, service)| build::prefix_route(*prefix, *service));
+    let routes = routes
+        .map(|(prefix, service)| build::prefix_route("/", *service).with_path_segments(*prefix));
     let all = build::virtual_host("all", ["*"], routes);
     let everywhere = ([0, 0, 0, 0], 8080).into();
     out.add(&build::route_configuration("routes", [all]))?
@@ -58,7 +58,7 @@ fn checks() -> Checks {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<(), BoxError> {
     let plane = ControlPlane::builder(NodeId::default(), translate)
         .with_checks(checks())
         .start();
@@ -101,11 +101,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("remove the route too");
     eu.routes.remove("/cart");
     publish(&plane, fleet(&eu, &us)).await?;
-    print_next("eu", &mut in_eu).await
+    print_next("eu", &mut in_eu).await?;
+
+    // `publish` succeeds, so only the report reveals the typo.
+    println!("register a misspelt region");
+    plane.publisher().serve_group(&"ue".to_owned());
+    for (name, report) in plane.publish(fleet(&eu, &us)).await?.iter() {
+        println!("  {name}: {}", report.outcome);
+    }
+    Ok(())
 }
 
 /// Prints the findings without publishing.
-fn dry_run(fleet: &Fleet) -> Result<(), ResourceError> {
+fn dry_run(fleet: &Fleet) -> Result<(), BoxError> {
     for (name, region) in fleet {
         let mut snapshot = Snapshot::builder();
         translate(fleet, name, &mut snapshot)?;
@@ -121,7 +129,7 @@ fn dry_run(fleet: &Fleet) -> Result<(), ResourceError> {
 }
 
 /// Publishes a model and prints the result for each region.
-async fn publish(plane: &ControlPlane<Fleet, String>, fleet: Fleet) -> Result<(), Box<dyn Error>> {
+async fn publish(plane: &ControlPlane<Fleet, String>, fleet: Fleet) -> Result<(), BoxError> {
     let reports = match plane.publish(fleet.clone()).await {
         Ok(reports) | Err(PublishError::NotPublished(reports)) => reports,
         Err(error) => return Err(error.into()),
@@ -131,8 +139,8 @@ async fn publish(plane: &ControlPlane<Fleet, String>, fleet: Fleet) -> Result<()
             Outcome::Denied(_) => println!("  {name}: denied, proxies keep their configuration"),
             outcome => println!("  {name}: {outcome}"),
         }
-        if let Some(report) = &report.findings {
-            print_findings(report, &fleet[name]);
+        if let (Some(findings), Some(region)) = (&report.findings, fleet.get(name)) {
+            print_findings(findings, region);
         }
     }
     Ok(())
@@ -167,7 +175,7 @@ async fn proxy(server: SocketAddr, id: &str) -> Result<DemoClient, Status> {
     Ok(client)
 }
 
-async fn print_next(region: &str, client: &mut DemoClient) -> Result<(), Box<dyn Error>> {
+async fn print_next(region: &str, client: &mut DemoClient) -> Result<(), BoxError> {
     if let Some(response) = client.next().await? {
         let sent: Vec<_> = response.resources.iter().map(|r| &*r.name).collect();
         let removed = response.removed_resources.join(" ");

@@ -36,7 +36,7 @@ pub struct Plane {
     pub control: ControlPlane<Policies, ()>,
     /// The resources that the last NACKing client rejects.
     pub rejected: watch::Receiver<Vec<RejectedResource>>,
-    services: watch::Sender<Services>,
+    services: watch::Sender<Option<Services>>,
     lookups: OnDemandCacheWriter<()>,
 }
 
@@ -45,8 +45,9 @@ impl Plane {
     pub fn start(ingress: SocketAddr) -> Self {
         let cache =
             OnDemandCache::new(SnapshotCache::new(Constant::new(())), [well_known::CLUSTER]);
+        // An empty base is safe here, because this cache is only a fallback for the translator's clusters.
         let (lookups, reader, resolutions) = cache.with_base(Snapshot::empty()).split();
-        let (services, catalog) = watch::channel(Services::new());
+        let (services, catalog) = watch::channel(None);
         tokio::spawn(resolutions.run(Catalog(catalog), TokioClock::new()));
 
         let translate = move |policies: &Policies, (): &(), out: &mut SnapshotBuilder| {
@@ -70,9 +71,9 @@ impl Plane {
         }
     }
 
-    /// Call it once before serving. An empty catalog would delete the clusters of reconnecting clients.
+    /// Replaces the model. Clients receive nothing before the first call.
     pub async fn update(&self, model: Model) -> Result<(), BoxError> {
-        self.services.send_replace(model.services);
+        self.services.send_replace(Some(model.services));
         self.lookups.resolve_again();
         self.control.publish(model.policies).await?;
         Ok(())
@@ -102,12 +103,18 @@ fn client_features(node: &Node) -> ClientFeatures {
     ClientFeatures::of(node).with_claims_as_subscriptions(node.user_agent_name() != "envoy")
 }
 
-struct Catalog(watch::Receiver<Services>);
+/// `None` until the first model has loaded.
+struct Catalog(watch::Receiver<Option<Services>>);
 
 impl Resolver<()> for Catalog {
     async fn resolve(&self, requested: &RequestedName<()>) -> Resolution {
         let name = requested.name.as_str();
-        let Some(address) = self.0.borrow().get(name).copied() else {
+        let catalog = self.0.borrow();
+        let Some(services) = &*catalog else {
+            // `absent` would make a reconnecting client delete its cluster.
+            return Resolution::failed(ResourceFailure::unavailable("the catalog is loading"));
+        };
+        let Some(address) = services.get(name).copied() else {
             return Resolution::absent();
         };
         match build::static_cluster(name, [address]).to_resource().build() {

@@ -1,8 +1,12 @@
 //! Tests the output of each example.
 
-use portolan::well_known::ENDPOINT;
+use std::fs;
+use std::net::SocketAddr;
+
+use portolan::well_known::{CLUSTER, ENDPOINT};
+use portolan_examples::own_data_plane::POLICY;
 use portolan_examples::{DemoClient, node};
-use portolan_harness::{Program, exchange};
+use portolan_harness::{Forwarder, Program, exchange};
 
 /// Runs an example that exits by itself, and expects lines with these texts in this order.
 fn shows(path: &str, texts: &[&str]) {
@@ -19,6 +23,23 @@ fn in_order(lines: &[String], texts: &[&str]) {
             lines.join("\n")
         );
     }
+}
+
+fn served_address(program: &mut Program) -> SocketAddr {
+    let line = program.expect("serving on ");
+    line.rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+/// Interrupts an example while a connected proxy reads nothing, not even the server's PINGs.
+async fn interrupt_with_a_frozen_proxy(program: Program, server: SocketAddr) {
+    let network = Forwarder::to(server).await.unwrap();
+    let frozen = network.hold("envoy.config.cluster.v3.Cluster");
+    let mut proxy = DemoClient::connect(network.address(), node("frozen"))
+        .await
+        .unwrap();
+    proxy.subscribe(&CLUSTER, &["*"]).await;
+    frozen.await;
+    program.interrupt();
 }
 
 #[test]
@@ -179,7 +200,9 @@ fn linear_endpoints() {
             "  search received [blue-42], removed []",
             "update a batch: publication 5",
             "  cart received [blue-7 green-7], removed []",
-            "remove blue-42: publication 6",
+            "empty blue-42: publication 6",
+            "  search received [blue-42], removed []",
+            "remove blue-42: publication 7",
             "  search received [], removed [blue-42]",
             "update green-7: unchanged",
         ]
@@ -215,16 +238,20 @@ fn on_demand_virtual_hosts() {
     assert_eq!(
         program.finish(),
         [
+            "proxy received listener ingress",
             "proxy subscribes to shop/cart.example",
             "looking up cart.example for eu",
             "  shop/cart.example: routes to cart-eu",
             "proxy subscribes to shop/nowhere.example",
             "looking up nowhere.example for eu",
             "  shop/nowhere.example: does not exist",
+            "refresh cart.example while the registry is down",
+            "looking up cart.example for eu",
+            "  lookup failed: connection refused",
             "update cart.example",
             "  shop/cart.example: routes to cart-new",
             "proxy unsubscribes from shop/cart.example",
-            "released cart.example",
+            "released shop/cart.example",
         ]
     );
 }
@@ -253,6 +280,32 @@ fn own_data_plane() {
     );
 }
 
+#[tokio::test]
+async fn own_data_plane_keeps_serving_after_a_failed_publication() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("model.txt");
+    let write = |text: &str| {
+        fs::write(directory.path().join("next"), text).unwrap();
+        fs::rename(directory.path().join("next"), &file).unwrap();
+    };
+    write("policy cart allow");
+    let args = ["--xds=127.0.0.1:0", file.to_str().unwrap()];
+    let mut program = Program::start(env!("CARGO_BIN_EXE_own_data_plane"), args);
+    let address = served_address(&mut program);
+    let mut client = DemoClient::connect(address, node("proxy")).await.unwrap();
+    client.subscribe(&POLICY, &["*"]).await;
+    client.next_update().await.unwrap();
+
+    // The second space makes the policy's name empty.
+    write("policy  cart allow");
+    program.expect("clients keep their policies");
+    write("policy cart allow\npolicy admin deny");
+    assert_eq!(
+        client.next_update().await.unwrap().resources[0].name,
+        "admin"
+    );
+}
+
 #[test]
 fn publish_gate() {
     const MISSING: &str =
@@ -278,6 +331,10 @@ fn publish_gate() {
             "  eu: published as 2",
             "  us: unchanged",
             "  proxy in eu received [], removed [cart]",
+            "register a misspelt region",
+            "  eu: unchanged",
+            "  ue: the model has no such group",
+            "  us: unchanged",
         ]
     );
 }
@@ -332,10 +389,18 @@ fn load_reports() {
     shows(
         env!("CARGO_BIN_EXE_load_reports"),
         &[
-            "zone small serves 200 requests/s",
-            "zone small serves 133 requests/s",
-            "zone small serves 109 requests/s",
-            "zone small serves 102 requests/s",
+            "20 clients send 400 requests/s",
+            "zone large serves 300",
+            "zone small serves 100",
+            "20 clients send 250 requests/s",
+            "zone large serves 150",
+            "zone small serves 100",
+            "20 clients send 800 requests/s",
+            "zone large serves 600",
+            "zone small serves 200",
+            "20 clients send 100 requests/s",
+            "zone large serves 50",
+            "zone small serves 50",
         ],
     );
 }
@@ -370,12 +435,11 @@ fn certificate_renewal() {
     }
 }
 
-#[test]
+#[tokio::test]
 #[cfg_attr(not(unix), ignore = "sends a Unix signal")]
-fn embed_in_axum() {
+async fn embed_in_axum() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_embed_in_axum"), ["127.0.0.1:0"]);
-    let serving = program.expect("serving on ");
-    let address = serving.rsplit_once(' ').unwrap().1;
+    let address = served_address(&mut program);
 
     let answer = exchange(address, "POST /backends/127.0.0.1:9001", &[], "");
     assert!(answer.starts_with("HTTP/1.1 202 "), "{answer}");
@@ -385,16 +449,16 @@ fn embed_in_axum() {
     let answer = exchange(address, "GET /elsewhere", &[], "");
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
 
-    program.interrupt();
+    interrupt_with_a_frozen_proxy(program, address).await;
 }
 
-#[test]
+#[tokio::test]
 #[cfg_attr(not(unix), ignore = "sends a Unix signal")]
-fn metrics_prometheus() {
+async fn metrics_prometheus() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_metrics_prometheus"), ["127.0.0.1:0"]);
-    let serving = program.expect("serving on ");
+    let address = served_address(&mut program);
     program.expect("proxy-1: NACKed: ");
-    let page = exchange(serving.rsplit_once(' ').unwrap().1, "GET /metrics", &[], "");
+    let page = exchange(address, "GET /metrics", &[], "");
     for sample in [
         "portolan_streams{service=\"envoy.service.discovery.v3.AggregatedDiscoveryService\",method=\"delta\"} 1",
         "portolan_acks_total{type=\"CDS\",method=\"delta\"} 1",
@@ -406,7 +470,7 @@ fn metrics_prometheus() {
             "no {sample} in:\n{page}"
         );
     }
-    program.interrupt();
+    interrupt_with_a_frozen_proxy(program, address).await;
 }
 
 #[test]

@@ -57,7 +57,10 @@ async fn follow(plane: &Plane, file: &Path, mut current: Model) -> Result<(), Bo
             Ok(model) if model == current => {}
             Ok(model) => {
                 current.clone_from(&model);
-                plane.update(model).await?;
+                // A mistake in the file must not stop the server.
+                if let Err(error) = plane.update(model).await {
+                    eprintln!("{error}; clients keep their policies");
+                }
             }
             Err(error) => eprintln!("{error}; clients keep their resources"),
         }
