@@ -240,6 +240,10 @@ impl<M, G, D> fmt::Debug for dyn BoxedIncremental<M, G, D> {
 /// - [`Publisher::status`](crate::Publisher::status) lists the group while it has nodes. `publish` and `edit` return `Ok`.
 /// - If a later model has the group again, its streams get the new snapshot.
 ///
+/// Use it for every unknown group: with any other error, one mislabelled proxy makes every `publish` fail. However,
+/// **return it only for a completely loaded model**, because it bypasses the guard. `publish` also succeeds if you
+/// misspell a group in [`serve_group`](crate::Publisher::serve_group); check the returned reports to catch that.
+///
 /// Running proxies keep their resources, including their last private key. To lock them out, revoke their access at their peers.
 /// Types that another source serves are not affected.
 ///

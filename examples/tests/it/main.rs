@@ -5,6 +5,7 @@
     reason = "tests and their fixtures fail by panicking"
 )]
 
+mod guide;
 mod multi_tenant_gateway;
 mod production;
 mod programs;

@@ -17,21 +17,28 @@ use crate::SnapshotCache;
 ///
 /// ```
 /// use portolan_cache::{Clock, OnDemandCache, RequestedName, Resolution, Resolver, SnapshotCache};
-/// use portolan_core::{NodeId, Snapshot, well_known::CLUSTER};
+/// use portolan_core::node_hash::NodeCluster;
+/// use portolan_core::{Resource, ResourceFailure, Snapshot, well_known::CLUSTER};
 ///
+/// # async fn query_database(_: &str) -> std::io::Result<Option<Resource>> { Ok(None) }
 /// struct Catalog;
 ///
 /// impl Resolver<String> for Catalog {
 ///     async fn resolve(&self, requested: &RequestedName<String>) -> Resolution {
-///         println!("a client subscribed to {}", requested.name);
-///         Resolution::absent()
+///         match query_database(&requested.name).await {
+///             Ok(Some(cluster)) => Resolution::found(cluster),
+///             Ok(None) => Resolution::absent(),
+///             // `absent` would make clients delete the cluster.
+///             Err(_) => Resolution::failed(ResourceFailure::unavailable("the catalog is down")),
+///         }
 ///     }
 /// }
 ///
-/// /// `portolan::TokioClock` is a clock.
-/// async fn resolve_clusters(clock: impl Clock) {
-///     let cache = OnDemandCache::new(SnapshotCache::new(NodeId::default()), [CLUSTER]);
-///     let (_writer, reader, resolutions) = cache.with_base(Snapshot::empty()).split();
+/// /// `base` contains the group's listeners, routes and fixed clusters. `portolan::TokioClock` is a clock.
+/// async fn resolve_clusters(base: Snapshot, clock: impl Clock) {
+///     let cache = OnDemandCache::new(SnapshotCache::new(NodeCluster::default()), [CLUSTER]);
+///     let (writer, reader, resolutions) = cache.split();
+///     let _ = writer.set(&"edge".to_owned(), base);
 ///     // Pass `reader` to a server.
 ///     resolutions.run(Catalog, clock).await;
 /// }
@@ -74,6 +81,9 @@ impl<H: NodeHash> OnDemandCache<H> {
 
     /// Sets the base of groups without a snapshot of their own. Default: none, so these groups receive no response
     /// until a snapshot is published.
+    ///
+    /// **An empty base makes a reconnecting Envoy delete its listeners and clusters.** Use one only if another source
+    /// provides those resources, as with `ControlPlaneBuilder::with_fallback_source`.
     pub fn with_base(mut self, base: Snapshot) -> Self {
         self.base = Some(base);
         self
