@@ -2,10 +2,45 @@
 //!
 //! This file has the subscriptions, the queue and the timers. `answers` ends a lookup, `again` repeats one, and `results` has the
 //! entries to publish.
+//!
+//! # Stages
+//!
+//! Say a client subscribes to `cart`, which is not in its group's base. `subscribe` creates an entry and queues it.
+//! `next` sets its deadline and returns `Step::Resolve`, and `answer` stores the result. When the client unsubscribes,
+//! `forget` deletes the entry and queues `Step::Release`.
+//!
+//! | stage | entered in | counted in | its timer is |
+//! |---|---|---|---|
+//! | `InBase` | `subscribe`, `rebase` | | never set |
+//! | `Queued` | `enqueue_without_limit` | `waiting` | the lookup's deadline |
+//! | `Running` | `step` | `waiting`, `running` | the same deadline |
+//! | `Known` | `end_lookup` | | the result's expiry or the next retry, if any |
+//!
+//! The stage describes the lookup, not what clients see. A repeated lookup returns from `Known` to `Queued` while the
+//! previous result stays published.
+//!
+//! # Invariants
+//!
+//! These hold between calls from the store. `tests` checks them after each step of random histories.
+//!
+//! 1. `tickets` and the groups' `entries` list the same names. No group is empty.
+//! 2. A group's `waiting` counts its `Queued` and `Running` entries, and `Names::waiting` is the sum over all groups.
+//!    The sum can exceed its limit, which applies only to first lookups.
+//! 3. `running` counts the `Running` entries, and never exceeds the concurrency limit.
+//! 4. `queue` holds exactly the `Queued` entries.
+//! 5. `timers` mirrors the entries' `timer` fields, so change them only through `set_timer`.
+//! 6. Every waiting entry has a timer or is in `unstamped`, so every lookup ends. No other entry is in `unstamped`.
+//! 7. `idle` holds exactly the entries without subscribers, and never exceeds its limit. An entry is `Known` when it
+//!    becomes idle, but `rebase` can then move it to another stage.
+//! 8. `outdated.contains` is true only for `Running` and `Known` entries. A `Queued` lookup has yet to read the source.
+//!
+//! Only `leave` decrements the counters. Call it exactly once before an entry becomes `Known` or `InBase`, or is deleted.
 
 mod again;
 mod answers;
 mod results;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -32,10 +67,13 @@ pub(super) struct Names<K: GroupKey> {
     limits: OnDemandLimits,
     groups: BTreeMap<K, GroupNames>,
     tickets: BTreeMap<Ticket, RequestedName<K>>,
+    /// The number of the newest ticket. Tickets are never reused.
     given: u64,
+    /// Lookups that have not started. The groups take turns.
     queue: Queue,
     /// Queued names whose deadline is not set yet, because the time is only known in the next call.
     unstamped: BTreeSet<Ticket>,
+    /// Number of unfinished lookups, including the running ones.
     waiting: usize,
     running: usize,
     timers: BTreeSet<(Duration, Ticket)>,
@@ -43,8 +81,11 @@ pub(super) struct Names<K: GroupKey> {
     idle: Queue,
     outdated: Outdated,
     failures: Failures<K>,
+    /// Cancellations and releases. They precede any new lookup, which may have the same ticket or name.
     steps: VecDeque<Step<K>>,
+    /// The latest time that a caller passed in. It never decreases.
     now: Duration,
+    /// A logical clock that orders lookups and source changes, even if `now` is the same for both.
     moment: Moment,
     /// When the user last reported a change of the source.
     last_change: Moment,
@@ -54,7 +95,7 @@ pub(super) struct Names<K: GroupKey> {
 struct GroupNames {
     entries: BTreeMap<Key, Entry>,
     results: Results,
-    /// Number of names that wait for a resolution.
+    /// This group's share of `Names::waiting`.
     waiting: usize,
     /// The next round of the queue.
     round: u64,
@@ -87,8 +128,11 @@ struct Entry {
 enum Stage {
     /// The base of the group contains the name.
     InBase,
+    /// The lookup is waiting for a free slot.
     Queued,
+    /// The resolver has the ticket. Its answer is ignored in any other stage.
     Running,
+    /// The last lookup ended with an answer or a failure, or the user set a result.
     Known,
 }
 
@@ -368,7 +412,8 @@ impl<K: GroupKey> Names<K> {
         self.unstamped.insert(ticket);
     }
 
-    /// Removes an entry from the queue and cancels its timer.
+    /// Removes an entry from the counters, the queue, the timers and `outdated`. The caller must then change its stage or
+    /// delete it, or a second call would decrement the counters again.
     fn leave(&mut self, ticket: Ticket) {
         self.set_timer(ticket, None);
         let stage = self.entry(ticket).map(|entry| entry.stage);
@@ -386,6 +431,7 @@ impl<K: GroupKey> Names<K> {
         self.outdated.remove(ticket);
     }
 
+    /// Deletes an entry and its result. Returns the published names that change in the entry's group.
     fn forget(&mut self, ticket: Ticket) -> Vec<Key> {
         self.leave(ticket);
         let changed = self.remove_result(ticket);
@@ -403,6 +449,7 @@ impl<K: GroupKey> Names<K> {
         changed
     }
 
+    /// Queues the release of a name, if the resolver has seen it.
     fn end(&mut self, ticket: Ticket, begun: bool) {
         if let Some(requested) = self.tickets.get(&ticket).filter(|_| begun) {
             self.steps
