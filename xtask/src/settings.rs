@@ -113,14 +113,10 @@ fn setter(code: &str) -> Option<&str> {
 }
 
 fn row(name: &str, doc: &str) -> Option<String> {
-    let starts = [
-        "Default: ",
-        "Default ",
-        "By default, ",
-        "By default ",
-        "Default, ",
-    ];
-    let (_, default) = starts.iter().find_map(|start| doc.split_once(start))?;
+    let starts = ["Default: ", "Default ", "By default, ", "By default "];
+    let plain = starts.iter().find_map(|start| doc.split_once(start));
+    // In "Default, and if …: value", the value follows the colon.
+    let (_, default) = plain.or_else(|| doc.split_once("Default, ")?.1.split_once(": "))?;
     Some(format!(
         "| `{name}` | {} | {} |\n",
         sentence(doc),
@@ -151,6 +147,15 @@ fn without_links(doc: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_condition_before_the_default_is_left_out() {
+        let doc = "Sets a hook. Default, and if it returns `None`: 5 s.";
+        assert_eq!(
+            row("with_hook", doc).as_deref(),
+            Some("| `with_hook` | Sets a hook | 5 s |\n")
+        );
+    }
 
     #[test]
     fn only_visible_setters_with_a_default_are_listed() {
