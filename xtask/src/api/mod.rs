@@ -90,7 +90,9 @@ fn broken_messages(workspace: &Workspace) -> Result<Vec<String>> {
     let commit = fs::read_to_string(workspace.path(COMMIT)).context(COMMIT)?;
     let (commit, directory) = (commit.trim(), format!("crates/{TYPES}"));
     let mut git = workspace.command("git");
-    git.args(["diff", "--name-only", commit, "--"]);
+    // The comparison documents all messages twice, so skip it if only comments have changed.
+    git.args(["diff", "--no-ext-diff", "--ignore-matching-lines=^ *//"]);
+    git.args([commit, "--"]);
     git.args([
         format!("{directory}/src"),
         format!("{directory}/Cargo.toml"),
@@ -102,10 +104,9 @@ fn broken_messages(workspace: &Workspace) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
     let (released, present) = rustdoc::messages(workspace, commit)?;
-    let mut released = Promises::parse([&*released.visible]);
-    // Protobuf adds fields and values with each version of Envoy. The crate documents that users must expect this.
-    released.allow_new_members();
-    Ok(released.broken_in(&Promises::parse([&*present.all])))
+    // A new field would break struct literals, so only the reader's schema follows Envoy; see `proto/README.md`.
+    let released = Promises::parse([&*released.visible]);
+    Ok(released.changed_in(&Promises::parse([&*present.all])))
 }
 
 fn listing(library: &Library) -> String {

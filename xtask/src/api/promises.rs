@@ -32,8 +32,18 @@ impl Promises {
         }
     }
 
-    pub(super) fn allow_new_members(&mut self) {
-        self.0.retain(|line, _| !line.starts_with(MEMBERS));
+    /// The promises that a later version does not repeat verbatim.
+    ///
+    /// Use it for the generated messages, many of which share a name. With [`broken_in`](Self::broken_in), a `Config`
+    /// without fields would hide a new field in any other `Config`.
+    pub(super) fn changed_in(&self, later: &Self) -> Vec<String> {
+        let mut changed = Vec::new();
+        for (line, count) in &self.0 {
+            if later.0.get(line).is_none_or(|found| found < count) {
+                changed.push(line.clone());
+            }
+        }
+        changed
     }
 
     /// The promises that a later version does not keep.
@@ -103,6 +113,22 @@ mod tests {
         assert!(broken(released, "members trait T = a").is_empty());
         assert_eq!(broken(released, "members trait T = a b c"), [released]);
         assert_eq!(broken(released, "members trait U = a"), [released]);
+    }
+
+    #[test]
+    fn messages_can_be_added_but_cannot_gain_fields_or_variants() {
+        let text = "members struct Config =\nmembers struct Config = port\nmembers enum Kind = Tcp";
+        let changed =
+            |later: String| Promises::parse([text]).changed_in(&Promises::parse([&*later]));
+        assert!(changed(format!("{text}\nmembers struct New = name")).is_empty());
+        assert_eq!(
+            changed(text.replace("port", "port host")),
+            ["members struct Config = port"]
+        );
+        assert_eq!(
+            changed(text.replace("Tcp", "Tcp Udp")),
+            ["members enum Kind = Tcp"]
+        );
     }
 
     #[test]
