@@ -67,9 +67,12 @@
 //! The extensions in Envoy's `contrib` directory are missing, and so is everything before version 3 of the API.
 //!
 //! The crate has no validation, no JSON support, and only the default values of protobuf. Messages and
-//! fields have no comments, but link to their documentation. Each version of the crate contains one version of the
-//! schema, which the changelog names. Messages are plain structs, so use `..Default::default()` in literals. Otherwise, a
-//! new field in the schema breaks your code.
+//! fields have no comments, but link to their documentation.
+//!
+//! The messages reflect Envoy's API from shortly before 1.40. They will not gain fields or enum variants within 0.1,
+//! because that would break struct literals and `match` expressions. The schema in `portolan-files` follows each Envoy
+//! release instead: to set a newer field, pack the message into an [`Any`] and patch it with that crate's `with_yaml`.
+//! Configure a `contrib` extension with an `xds.type.v3.TypedStruct`.
 //!
 //! To generate the code again, run `cargo xtask codegen` in the repository, see `proto/README.md`.
 
