@@ -308,9 +308,12 @@ impl Admin {
     /// own. So set a token behind a reverse proxy that passes the `Host` on.
     ///
     /// # Errors
-    /// Returns the error of the operating system if the port cannot be used.
+    /// Logs and returns the operating system's error if the port cannot be used.
     pub async fn serve_locally(self, port: u16) -> io::Result<()> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
+        // Programs usually spawn this future and never read its result.
+        let listener = listener
+            .inspect_err(|error| tracing::error!(port, %error, "cannot serve the fleet page"))?;
         self.serve(listener).await
     }
 

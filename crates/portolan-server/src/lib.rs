@@ -75,6 +75,8 @@
 //! | other services | [`with_routes`](transport::Serve::with_routes) | `add_routes`, `add_service` |
 //!
 //! For axum, `xds.routes().into_axum_router()` returns a router that you can merge or serve. It needs HTTP/2.
+//! `axum::serve` has no HTTP/2 keepalive, so a frozen proxy blocks its shutdown. Prefer passing the merged router to
+//! [`Serve::with_routes`](transport::Serve::with_routes).
 //!
 //! ## Notes on tonic's server
 //!

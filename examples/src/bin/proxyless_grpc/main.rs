@@ -130,10 +130,10 @@ async fn follow_input(
             continue;
         }
         match edit(&mut service, line.trim()) {
-            Ok(result) => {
-                plane.publish(service.clone()).await?;
-                println!("{result}");
-            }
+            Ok(result) => match plane.publish(service.clone()).await {
+                Ok(_) => println!("{result}"),
+                Err(error) => eprintln!("{error}"),
+            },
             Err(mistake) => eprintln!("{mistake}"),
         }
     }
