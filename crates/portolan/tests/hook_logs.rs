@@ -226,6 +226,18 @@ async fn a_follower_logs_its_panics_and_the_drop_of_its_last_clone() {
     assert_eq!(count(&["INFO", "inventory", "dropped"]), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_panic_of_a_translator_is_logged_as_an_error() {
+    record_log();
+    let translate = |_: &u16, _: &String, _: &mut SnapshotBuilder| -> Result<(), BoxError> {
+        panic!("in translate")
+    };
+    let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
+    plane.publisher().serve_group(&"edge".to_owned());
+    plane.publish(1).await.unwrap_err();
+    assert_eq!(count(&["ERROR", "in translate"]), 1);
+}
+
 #[cfg(feature = "steering")]
 mod steering {
     use std::sync::atomic::{AtomicBool, Ordering};

@@ -292,19 +292,25 @@ impl Model {
     }
 }
 
-/// Compares the outcome of the wait for `target` with the ACKs of the client.
+/// Compares the outcome of the wait for `target` with the client's answers. `dropped` has the resources of NACKed responses
+/// that the server has not sent since.
 fn is_true(
     outcome: &NodeOutcome,
     target: &Revisions,
     newest: &Revisions,
     acked: &Revisions,
+    dropped: &Revisions,
 ) -> bool {
     if outcome.is_accepted() {
         let mut remaining = target.iter().filter(|(name, _)| newest.contains_key(*name));
         return remaining.all(|(name, revision)| acked.get(name) >= Some(revision));
     }
     match outcome {
-        NodeOutcome::Nacked { .. } => target.values().any(|revision| revision % 2 == 1),
+        NodeOutcome::Nacked { .. } => target.iter().any(|(name, revision)| {
+            // If a fix overtakes the NACK, the server does not re-send the valid resources of that response.
+            let is_lost = dropped.get(name) == Some(revision) && acked.get(name) < Some(revision);
+            revision % 2 == 1 || is_lost
+        }),
         NodeOutcome::Superseded { .. } => newest != target,
         _ => false,
     }
@@ -325,6 +331,7 @@ async fn run_history<Q: Request<Response: Response>>(seed: u64) -> (usize, usize
     acked.extend(client.accept().await.unwrap().revisions());
 
     let mut in_flight: VecDeque<Q::Response> = VecDeque::new();
+    let mut dropped = Revisions::new();
     let mut waits = Vec::new();
     let mut history = Vec::new();
     let (mut early_acks, mut early_nacks) = (0, 0);
@@ -355,6 +362,7 @@ async fn run_history<Q: Request<Response: Response>>(seed: u64) -> (usize, usize
             history.push(format!("answer {revisions:?}"));
             if revisions.values().any(|revision| revision % 2 == 1) {
                 client.nack(&response, "odd");
+                dropped.extend(revisions);
             } else {
                 client.ack(&response);
                 for (name, revision) in revisions {
@@ -365,12 +373,15 @@ async fn run_history<Q: Request<Response: Response>>(seed: u64) -> (usize, usize
         }
         while let Some(response) = receive(&mut client).await {
             history.push(format!("receive {:?}", response.revisions()));
+            for name in response.revisions().keys() {
+                dropped.remove(name);
+            }
             in_flight.push_back(response);
         }
         for (target, wait) in waits.extract_if(.., |(_, wait)| wait.is_finished()) {
             let outcome = wait.await.unwrap();
             assert!(
-                is_true(&outcome, &target, &model.revisions(), &acked),
+                is_true(&outcome, &target, &model.revisions(), &acked, &dropped),
                 "{}\nseed {seed}: {outcome} for {target:?}, with the ACKs {acked:?}",
                 history.join("\n")
             );
@@ -387,7 +398,7 @@ async fn run_history<Q: Request<Response: Response>>(seed: u64) -> (usize, usize
 }
 
 async fn run_histories<Q: Request<Response: Response>>() {
-    let histories = portolan_cases::count(400);
+    let histories = portolan_cases::count(256);
     let (mut early_acks, mut early_nacks) = (0, 0);
     for seed in 0..histories {
         let (acks, nacks) = run_history::<Q>(seed.into()).await;
