@@ -145,6 +145,14 @@ class PageTest(unittest.TestCase):
         ]:
             self.assertEqual(self.page.evaluate(split, f"CDS NACK: {message}"), cause)
 
+    def test_a_nack_is_shown_without_protobufs_random_dump_marker(self) -> None:
+        self.fleet.publish("a", "invalid goo.gle/debugonly   \nname")
+        self.fleet.publish("b", "invalid goo.gle/debugstr \nname")
+        self.fleet.connect("a-1", "b-1")
+        self.open()
+        self.expect_headline("0 of 2 on the latest; 2 NACK")
+        expect(self.rows().locator(".reason")).to_contain_text(["cluster invalid name is not valid"] * 2)
+
     def test_an_advisory_is_listed_until_its_correction_and_changes_no_verdict(self) -> None:
         self.fleet.kill()
         self.fleet = Fleet(options=("--all-checks",))

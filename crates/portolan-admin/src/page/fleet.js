@@ -1,5 +1,7 @@
 // What the list of nodes means: states, their order, the summary, and filters. No elements here.
 
+import { tidyNack } from "./nack_text.js";
+
 /** The time after which a node that is behind needs attention. */
 const PATIENCE = 30_000;
 
@@ -36,6 +38,7 @@ export function prepare(nodes, replica) {
     node.replica ??= replica;
     node.group ??= "";
     node.reason ??= assignment(node.assigned);
+    if (node.state === "nacking") node.reason = tidyNack(node.reason);
     node.start = node.state === "latest" ? 0 : Date.parse(node.since);
     node.order = orderOf(node.id);
   }
@@ -96,7 +99,7 @@ export const hasLatest = ({ shown }) => shown === "latest" || shown === "canary"
 
 /** The nodes that match all filters of the address. */
 export function select(nodes, { state, replica, group, type, publication, text }) {
-  const words = (text ?? "").toLowerCase().split(/\s+/).filter(Boolean);
+  const words = tidyNack(text ?? "").toLowerCase().split(/\s+/).filter(Boolean);
   return nodes.filter(
     (node) =>
       (!state || node.shown === state) &&

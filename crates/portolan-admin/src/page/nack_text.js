@@ -4,10 +4,18 @@
 const MAX_CONTEXT = 120;
 const PREAMBLE = /Error adding\/updating (?:listener|cluster)\(s\) /;
 /** The innermost error of Envoy's field validation, which can come before or after that dump. */
-const CONSTRAINT = /ValidationError\.([\w[\]]+: (?!embedded message).*?)\)(?:$|[:;,] |\\n)/;
+const CONSTRAINT = /ValidationError\.([\w[\]]+: (?!embedded message).*?)\)(?:$|[:;,] | \S+: )/;
+/** Protobuf starts a dump with a marker that differs between processes, so equal NACKs would look different. */
+const DUMP_MARKER = /goo\.gle\/\w+ *(?:\\n)?/g;
 
 /**
- * Splits a node's reason into its context and its cause, such as "LDS NACK: web: cannot bind ':80': " and "Permission denied".
+ * A message without dump markers and escaped line breaks.
+ * @param {string} message
+ */
+export const tidyNack = (message) => message.replace(DUMP_MARKER, "").replace(/\\n */g, " ");
+
+/**
+ * Splits a node's tidied reason into its context and its cause, such as "LDS NACK: web: cannot bind ':80': " and "Permission denied".
  * @param {string} reason
  * @returns {[string, string]}
  */
@@ -15,7 +23,7 @@ export function splitNack(reason) {
   const text = reason.replace(PREAMBLE, "");
   const constraint = CONSTRAINT.exec(text);
   if (constraint) return [text.slice(0, text.indexOf(": ") + 2), constraint[1]];
-  const parts = text.replaceAll("\\n", "; ").split(/(?<=: )/);
+  const parts = text.split(/(?<=: )/);
   // A last part without a space is only a value, as in "Invalid path: /ca.pem".
   let start = parts.length - 1;
   while (start > 1 && !parts[start].trim().includes(" ")) start -= 1;

@@ -4,6 +4,7 @@ import * as address from "./address.js";
 import { action } from "./commands.js";
 import { h, render } from "./dom.js";
 import { STATES, stateAt } from "./fleet.js";
+import { tidyNack } from "./nack_text.js";
 import { stateMark } from "./nodes_view.js";
 import { Document } from "./service.js";
 import { breakable, clock, count, duration, since, version } from "./text.js";
@@ -179,7 +180,7 @@ function nack({ message, since: start, resources, findings = [] }) {
       since(start),
       " ago",
     ),
-    h("blockquote", breakable(message)),
+    h("blockquote", breakable(tidyNack(message))),
     findings.length > 0 && [
       h("p", "The schema check finds:"),
       h(
