@@ -195,11 +195,8 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     };
     let mut builder = ControlPlane::builder(binding.clone(), translate)
         .with_checks(args.directory.proxies().publication_checks())
-        .with_publish_loop(|publish_loop| {
-            publish_loop
-                .with_mass_deletion_guard(guard)
-                .with_last_good_in_source()
-        });
+        .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard))
+        .with_publish_loop(|publish_loop| publish_loop.with_last_good_in_source());
     if args.resend_after_restart || args.no_resend_after_restart {
         let resends_all = args.resend_after_restart;
         builder = builder.with_server(move |server| server.with_resend_after_restart(resends_all));
@@ -242,11 +239,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     }
     #[cfg(unix)]
     tokio::spawn(reload_on(hangups, following));
-    let signal = async move {
-        signal.await;
-        readiness.set(false);
-    };
-    let signal = until_left(signal, replicas);
+    let signal = until_left(signal, readiness, replicas);
     let server = server(plane.xds(), incoming, tls, args.rest);
     let server = args.steering.add_load_reports(server, plane.xds());
     Ok(Box::pin(server.until(signal)).await?)
@@ -260,8 +253,16 @@ async fn reload_on(mut hangups: tokio::signal::unix::Signal, following: Followin
     }
 }
 
-/// Waits for the signal, and then until the other replicas know of the stop.
-async fn until_left(signal: impl Future<Output = ()>, replicas: Option<Replicas>) {
+/// Waits for the signal, ends the readiness, and waits until the other replicas know of the stop.
+async fn until_left(
+    signal: impl Future<Output = ()>,
+    readiness: Readiness,
+    replicas: Option<Replicas>,
+) {
+    let signal = async move {
+        signal.await;
+        readiness.set(false);
+    };
     match replicas {
         Some(replicas) => replicas.run(signal).await,
         None => signal.await,
