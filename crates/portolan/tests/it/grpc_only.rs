@@ -1,5 +1,7 @@
 //! A tracked group whose virtual host has no name, which only gRPC accepts.
 
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
 use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
