@@ -196,7 +196,7 @@ async fn missing_routes_and_secrets_are_errors() -> TestResult {
     let https = || http("routes").with_tls(&build::downstream_tls("misspelled"));
     let [(_, first), (_, second)] = both_variants().await;
     let [(_, third), (_, fourth)] = both_variants().await;
-    // Each takes Envoy's default of 15 s.
+    // Each waits for a timeout, so they run concurrently.
     tokio::join!(
         check(first, http("misspelled")),
         check(second, http("misspelled")),

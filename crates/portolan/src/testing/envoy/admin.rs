@@ -51,6 +51,14 @@ impl Admin {
                 lines.push(format!("listener {} is warming", entry["name"]));
             }
         }
+        // Delta xDS reports a missing route configuration as removed. That cancels the initial fetch timeout, and the
+        // listener warms forever.
+        let listeners = self.list("/init_dump?mask=listener", "unready_targets_dumps");
+        for entry in listeners.await {
+            for target in items(&entry["target_names"]) {
+                lines.push(format!("a listener waits for {target}"));
+            }
+        }
         for entry in self.dump("dynamic_warming_secrets").await {
             lines.push(format!("secret {} is warming", entry["name"]));
         }
