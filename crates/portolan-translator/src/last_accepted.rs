@@ -23,7 +23,8 @@ use crate::{DeletionId, GateError, Revision};
 
 /// The last accepted model, and the last result of each group for which the loop has published a snapshot.
 ///
-/// Such a group is in exactly one of `accepting`, `denied`, `failing` and `newcomers`.
+/// Such a group is in exactly one of `accepting`, `denied`, `failing` and `newcomers`. The exception is a denied group
+/// whose linger time has passed, which is in none of them.
 #[derive(Debug)]
 pub(crate) struct LastAccepted<M, G> {
     /// The models that are in use: the kept one, the newest one, and those that an unfinished job may still accept.
@@ -108,7 +109,7 @@ impl<M, G: GroupKey> LastAccepted<M, G> {
     pub(crate) fn note_denied(&mut self, group: &G, revision: Revision, denial: Denial) {
         if self.unaffected.contains(group) {
             // A new pod of this tenant could now match a denial, and would get an older configuration than the running pod has.
-            self.keep(Revision::NONE);
+            self.drop_kept();
         }
         if self.remove_result(group) {
             self.denied.insert(group.clone(), denial);
@@ -134,8 +135,17 @@ impl<M, G: GroupKey> LastAccepted<M, G> {
         self.unaffected.remove(group);
         self.started_from_kept.remove(group);
         if !self.has_current_group() && self.denied.is_empty() && self.failing.is_empty() {
-            self.keep(Revision::NONE);
+            self.drop_kept();
         }
+    }
+
+    pub(crate) fn denied_groups(&self) -> Vec<G> {
+        self.denied.keys().cloned().collect()
+    }
+
+    /// Lets new groups start from the newest model, until an existing group accepts another one.
+    pub(crate) fn drop_kept(&mut self) {
+        self.keep(Revision::NONE);
     }
 
     /// Records that no group waits for the model `newest`. Returns the groups that came too early to start from the kept model.

@@ -52,6 +52,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             publish: self.now().saturating_sub(ended.started + ended.took),
         };
         self.note_verdict(&job, &report, started_from);
+        if matches!(report.outcome, Outcome::TimedOut { .. }) && progress.uses_kept_model() {
+            self.abandon_kept_model(&job.group);
+        }
         let ending = self.expiring_if_rebuildable(&job.group, ending_of(&report, is_partial));
         self.notify_cache(&job.group, &report.outcome);
         self.report(&job.group, &Arc::new(report));

@@ -74,6 +74,29 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         ending
     }
 
+    /// Drops the kept model after a job has timed out with it, and translates the group again without it. The translator
+    /// may hang on that model, and every new pod would then lose a thread and get no snapshot.
+    pub(super) fn abandon_kept_model(&mut self, group: &G) {
+        if let Some(last_accepted) = &self.parts.stages.last_accepted {
+            lock(last_accepted).drop_kept();
+            self.to_repeat.push(group.clone());
+        }
+    }
+
+    /// Stops counting the denials of groups whose nodes have left. Such a group keeps its snapshot indefinitely, and
+    /// would hold a fleet that was scaled to zero and reconfigured on the old model.
+    pub(super) fn forget_unused_denials(&self) {
+        let Some(last_accepted) = &self.parts.stages.last_accepted else {
+            return;
+        };
+        let denied = lock(last_accepted).denied_groups();
+        for group in denied {
+            if self.jobs().schedule.is_unused(&group) {
+                lock(last_accepted).forget(&group);
+            }
+        }
+    }
+
     pub(super) fn forget_verdict(&self, group: &G) {
         if let Some(last_accepted) = &self.parts.stages.last_accepted {
             lock(last_accepted).forget(group);

@@ -139,8 +139,9 @@ struct Running<M, G: GroupKey, D> {
     /// The registered groups whose translator has returned an error, and no snapshot since.
     failing_registered: BTreeSet<G>,
     lent_guard: Option<Arc<dyn SharedGuard<G>>>,
-    /// The groups whose snapshot the cache has denied with `lent_guard`, and those of them that are not queued again yet.
+    /// The groups whose snapshot the cache has denied with `lent_guard`.
     denied_groups: mpsc::UnboundedReceiver<G>,
+    /// The groups that need another translation of the same model, and are not queued yet.
     to_repeat: Vec<G>,
     debounce: Debounce,
     workers: Workers<M, G, D>,
@@ -401,6 +402,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         self.refresh_at = match self.refresh_at {
             Some(at) if now < at => Some(at),
             Some(_) => {
+                self.forget_unused_denials();
                 if self.refresh_status() {
                     Some(now + REFRESH)
                 } else {

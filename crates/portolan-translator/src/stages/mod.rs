@@ -91,6 +91,8 @@ struct Reached {
     extent: Extent,
     /// The duration of the translator call; `None` until it returns.
     translated: Option<Duration>,
+    /// Whether the job has begun to translate the last accepted model too.
+    uses_kept_model: bool,
 }
 
 impl TranslationProgress {
@@ -100,6 +102,10 @@ impl TranslationProgress {
 
     fn translated(&self, took: Duration) {
         self.reached().translated = Some(took);
+    }
+
+    pub(crate) fn uses_kept_model(&self) -> bool {
+        self.reached().uses_kept_model
     }
 
     pub(crate) fn extent(&self) -> Extent {
@@ -191,7 +197,7 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         if purpose == Purpose::Publish
             && previous.is_none()
             && let Ok(next) = &translated
-            && let Some(result) = self.start_from_kept(group, assignment, next)
+            && let Some(result) = self.start_from_kept(group, assignment, next, progress)
         {
             return result;
         }

@@ -3,7 +3,7 @@
 use portolan_core::internal::{catch_panic, lock};
 use portolan_core::{GroupKey, Snapshot};
 
-use super::{Base, Judgement, Purpose, Stages, StagesResult};
+use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
 use crate::last_accepted::Denial;
 use crate::schedule::{Assignment, DeletionGuard};
 
@@ -15,9 +15,11 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         group: &G,
         assignment: &Assignment<D>,
         newest: &Snapshot,
+        progress: &TranslationProgress,
     ) -> Option<StagesResult> {
         let last_accepted = self.last_accepted.as_ref()?;
         let (kept, model) = lock(last_accepted).base_for(assignment.revision)?;
+        progress.reached().uses_kept_model = true;
         // A translator may panic for a workload that only the newest model has. That must not cost the group its snapshot.
         let first = catch_panic(move || self.first_snapshot(&model, group, assignment, newest));
         let first = first.ok().flatten()?;

@@ -78,3 +78,21 @@ async fn two_hanging_groups_take_turns_on_the_second_last_thread() {
     briefly.open();
     bed.until_served("b", &["fixed"]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_groups_get_the_newest_model_after_a_hang_on_the_last_accepted_one() {
+    let bed = start(2, &["old"]).await;
+    let latch = Opener::default();
+    let replacing = Change::config().allow_mass_deletion();
+    bed.publisher
+        .publish_with(Model::hanging_for("new", &latch), replacing)
+        .await
+        .unwrap();
+    bed.settle(Model::numbered(0..0)).await;
+    assert!(matches!(bed.report("old").outcome, Outcome::Denied(_)));
+
+    bed.node_connects("new");
+    latch.latch().holds_one().await;
+    advance(ms(500)).await;
+    bed.until_served("new", &[]).await;
+}

@@ -83,16 +83,20 @@ async fn new_groups_expire_during_a_denial_and_the_kept_model_ends_with_the_last
     let good = Arc::new(GOOD);
     fleet.publish(Arc::clone(&good)).await;
     fleet.publish(EMPTY).await;
-    fleet.leave("a1").await;
     for _ in 0..2 {
         assert_eq!(fleet.join("a2").await, Some(complete(1, 2)));
         fleet.publish(EMPTY).await;
         fleet.leave("a2").await;
         assert_eq!(fleet.served("a2"), None);
     }
-    fleet.publisher.forget_group(&"a1".to_owned());
-    rest().await;
+    // A rolling replacement: each pod keeps the model for its successor.
+    for (new, old) in [("a3", "a1"), ("a4", "a3")] {
+        assert_eq!(fleet.join(new).await, Some(complete(1, 2)));
+        fleet.leave(old).await;
+    }
+    fleet.leave("a4").await;
     assert_eq!(Arc::strong_count(&good), 1);
+    assert_eq!(fleet.join("a5").await.unwrap().clusters, 0);
 }
 
 #[tokio::test(start_paused = true)]
