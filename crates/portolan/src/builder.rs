@@ -357,6 +357,8 @@ where
             }
             None => (None, writer, source),
         };
+        #[cfg(all(feature = "envoy-gate", feature = "testing"))]
+        let external = self.sources.external();
         let xds = server.serving(self.sources.around(source)).build();
         #[cfg(feature = "steering")]
         if let Some(steering) = &steering
@@ -386,6 +388,8 @@ where
             publisher,
             snapshots,
             xds,
+            #[cfg(all(feature = "envoy-gate", feature = "testing"))]
+            external,
             #[cfg(feature = "steering")]
             steering,
         }

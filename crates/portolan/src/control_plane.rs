@@ -53,6 +53,8 @@ pub struct ControlPlane<M, K: GroupKey, D = ()> {
     pub(crate) publisher: Publisher<M, K, D>,
     pub(crate) snapshots: SnapshotCacheWriter<K>,
     pub(crate) xds: XdsServer,
+    #[cfg(all(feature = "envoy-gate", feature = "testing"))]
+    pub(crate) external: crate::sources::External,
     #[cfg(feature = "steering")]
     pub(crate) steering: Option<crate::steering::Steering>,
 }
@@ -207,6 +209,8 @@ impl<M, K: GroupKey, D> Clone for ControlPlane<M, K, D> {
             publisher: self.publisher.clone(),
             snapshots: self.snapshots.clone(),
             xds: self.xds.clone(),
+            #[cfg(all(feature = "envoy-gate", feature = "testing"))]
+            external: self.external.clone(),
             #[cfg(feature = "steering")]
             steering: self.steering.clone(),
         }

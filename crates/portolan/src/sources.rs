@@ -126,3 +126,17 @@ impl External {
         checks
     }
 }
+
+#[cfg(all(feature = "envoy-gate", feature = "testing"))]
+impl External {
+    /// Whether clients can get this resource from somewhere other than the translator.
+    pub(crate) fn may_provide(&self, type_url: &TypeUrl, name: &str) -> bool {
+        let Some(Declarations { roles, names }) = self.0.get() else {
+            return false;
+        };
+        roles.iter().any(|(url, _)| url == type_url)
+            || names
+                .iter()
+                .any(|(url, declared)| url == type_url && declared == name)
+    }
+}

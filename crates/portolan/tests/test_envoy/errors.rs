@@ -230,3 +230,22 @@ fn with_fetch_timeout(timeout: Duration) -> Cluster {
     );
     build::eds_cluster("web").with_yaml(&patch).unwrap()
 }
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn an_omitted_resource_is_an_error_although_envoy_keeps_its_old_version() -> TestResult {
+    for (_, mut envoy) in both_variants().await {
+        let without_endpoints = forwarding(free_address()?, &build::eds_cluster("web"));
+        let mut complete = without_endpoints.clone();
+        complete.push(build::assignment("web", []).to_resource());
+        envoy.apply(complete.clone()).await?;
+        for _ in 0..2 {
+            assert_fails(
+                envoy.apply(without_endpoints.clone()).await,
+                &[r#"ClusterLoadAssignment "web""#],
+            );
+        }
+        envoy.apply(complete).await?;
+    }
+    Ok(())
+}

@@ -8,6 +8,7 @@ mod admin;
 mod endpoints;
 mod error;
 mod launch;
+mod missing;
 mod poll;
 mod port;
 mod process;
@@ -167,7 +168,8 @@ impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
     /// - The translator failed or returned `NoSuchGroup`, or a gate denied the snapshot.
     /// - A part of a tracked translator failed, or a gate repaired a resource. Envoy has applied the rest.
     /// - Envoy NACKed a resource, or exited, or the server denied its stream.
-    /// - Envoy gave up on a missing resource after its initial fetch timeout. Only one call reports each such timeout.
+    /// - The translator omits endpoints, routes or a secret that another resource refers to, or Envoy gave up on a
+    ///   resource after its initial fetch timeout.
     /// - 30 seconds have passed. The error names what is still warming or withheld.
     pub async fn applied(&mut self) -> Result<(), TestEnvoyError> {
         self.wait(WithoutModel::Wait).await
@@ -195,13 +197,14 @@ impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
                 without_model,
                 &mut step,
             );
-            let Some(report) = acked.await? else {
+            let Some((group, report)) = acked.await? else {
                 return Ok(());
             };
             let activated = self
                 .activation
                 .wait(self.admin, &self.streams, &mut step)
                 .await;
+            let activated = activated.and_then(|()| missing::ensure_none(&self.plane, &group));
             match (publication::ensure_complete(&report), activated) {
                 (Err(first), Err(second)) => Err(TestEnvoyError::new(format!("{first}\n{second}"))),
                 (complete, activated) => complete.and(activated),

@@ -20,13 +20,13 @@ pub(super) enum WithoutModel {
     Wait,
 }
 
-/// Returns the group's report, or `None` if there is no model. `step` names what is awaited.
+/// Returns the group and its report, or `None` if there is no model. `step` names what is awaited.
 pub(super) async fn acked<M, K: GroupKey, D>(
     publisher: &Publisher<M, K, D>,
     streams: &Streams,
     without_model: WithoutModel,
     step: &mut String,
-) -> Result<Option<Arc<PublishReport>>, TestEnvoyError> {
+) -> Result<Option<(K, Arc<PublishReport>)>, TestEnvoyError> {
     let started = Instant::now();
     "Envoy to connect".clone_into(step);
     // The loop only translates the groups of connected nodes.
@@ -56,7 +56,7 @@ pub(super) async fn acked<M, K: GroupKey, D>(
                 }
                 (Publishing::Published(_), Some(report)) => match group.nodes().next() {
                     Some((_, outcome)) if outcome.is_accepted() => {
-                        return Ok(Some(Arc::clone(report)));
+                        return Ok(Some((key.clone(), Arc::clone(report))));
                     }
                     Some((_, nack @ NodeOutcome::Nacked { .. })) => {
                         return Err(TestEnvoyError::new(format!("Envoy {nack}")));
