@@ -130,6 +130,14 @@ impl Proxies {
                 None => checks.with_external_type(url.clone()),
             };
         }
+        // A static listener reads served routes and clusters, so no group of these proxies is gRPC-only.
+        let own = self
+            .bootstrap
+            .as_ref()
+            .and_then(|bootstrap| bootstrap.static_resources.as_ref());
+        if own.is_some_and(|own| !own.listeners.is_empty()) {
+            checks = checks.with_further_listeners();
+        }
         checks
     }
 
@@ -209,4 +217,36 @@ fn number(values: &Struct, key: &str) -> Option<u32> {
             _ => None,
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan::prelude::*;
+
+    use super::{Arc, Bootstrap, FindingKind, Policy, Proxies};
+
+    #[test]
+    fn a_bootstrap_listener_puts_grpc_routes_under_the_rules_for_envoy() -> Result<(), BoxError> {
+        let unnamed = build::virtual_host("", ["*"], []);
+        let mut out = Snapshot::builder();
+        out.add(&build::api_listener(
+            "api",
+            &build::http_connection_manager("routes"),
+        ))?
+        .add(&build::route_configuration("routes", [unnamed]))?;
+        let snapshot = out.build();
+        let is_denied = |listeners| {
+            let mut bootstrap = Bootstrap::default();
+            bootstrap.static_resources.get_or_insert_default().listeners = listeners;
+            let checks = Proxies::new(Vec::new(), Some(Arc::new(bootstrap))).checks();
+            checks
+                .with_policy(FindingKind::Schema, Policy::Deny)
+                .check(&snapshot)
+                .is_denied()
+        };
+        assert!(!is_denied(Vec::new()));
+        let listener = build::http_listener("in", "127.0.0.1:80".parse()?, "routes");
+        assert!(is_denied(vec![listener]));
+        Ok(())
+    }
 }
