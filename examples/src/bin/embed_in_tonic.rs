@@ -41,6 +41,7 @@ async fn main() -> Result<(), BoxError> {
     let shutdown = xds.drain_after(shutdown_signal());
     Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(30)))
+        .initial_connection_window_size(8 << 20)
         .add_service(xds.ads()) // and your own services
         .add_service(xds.health()) // unless you have one
         .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
