@@ -109,7 +109,7 @@ class PageTest(unittest.TestCase):
         self.expect_to_fit_a_phone()
         self.fleet.publish("edge", *SERVICES, "invalid")
         expect(self.page.locator(".card h2")).to_have_text("3 of 3 nodes rejected an update (NACK)")
-        expect(self.page.locator(".card blockquote")).to_contain_text("cluster invalid is not valid")
+        expect(self.page.locator(".card blockquote").first).to_contain_text("cluster invalid is not valid")
         expect(self.page.locator("[data-key=Resource] dd")).to_have_text("cluster invalid")
         expect(self.page.locator(".entry .badge")).to_have_text(["NACKed", earlier])
         expect(self.page.locator(".entry").first).to_contain_text("NACKed by 3 of 3 nodes")
@@ -128,6 +128,58 @@ class PageTest(unittest.TestCase):
         self.fleet.connect("edge-1", "edge-2", "edge-3")
         self.nack_a_change(earlier="Earlier")
         expect(self.page.locator("#group")).not_to_contain_text("portolan rollback")
+
+    def test_a_reload_does_not_set_the_clock_back(self) -> None:
+        # No `route` here: it would turn off the browser's cache.
+        self.page.clock.set_fixed_time(0)
+        self.open("#view=groups")
+        now = self.page.request.get(f"{self.fleet.address}api/v1/fleet?fresh").json()["generated_at"]
+        self.page.goto("about:blank")
+        self.open("#view=groups")
+        lead = "now => import('./page/text.js').then(m => m.clock.now() - Date.parse(now))"
+        self.assertGreaterEqual(self.page.evaluate(lead, now), 0)
+
+    def test_a_nack_of_an_older_resource_blames_its_change_and_offers_no_useless_rollback(self) -> None:
+        self.start_guarded()
+        self.nack_a_change(earlier="Last accepted")
+        self.fleet.publish("edge", *SERVICES, "invalid", "search")
+        expect(self.page.locator(".entry").first).to_contain_text(re.compile("search.*NACKed by 3"))
+        # All clients of this fleet NACK alike. These are the responses if only a new node does.
+        history = self.page.request.get(f"{self.fleet.address}api/v1/groups/edge/history").json()
+        history["entries"][1].update(was_nacked=False, reached="all")
+        history["previous"] = history["entries"][1]["id"]
+        node = self.page.request.get(f"{self.fleet.address}api/v1/nodes/edge-1").json()
+        node["streams"][0]["types"][0]["nack"]["resources"] = ["invalid", "search", *SERVICES]
+        self.page.route("**/history", lambda route: route.fulfill(json=history))
+        self.page.route("**/nodes/edge-*", lambda route: route.fulfill(json=node))
+        self.page.reload()
+        expect(self.page.locator(".entry .badge")).to_have_text(["NACKed", "Earlier", "Earlier"])
+        expect(self.page.locator("[data-key='Changed in']")).to_contain_text("Added cluster invalid")
+        expect(self.page.locator(".fields")).to_contain_text("added cluster invalid")
+        expect(self.page.locator(".cards")).not_to_contain_text("search")
+        expect(self.page.locator("#group")).not_to_contain_text("portolan rollback")
+
+    def test_a_cancelled_rollout_is_no_failure_and_holds_nothing_back(self) -> None:
+        self.fleet.kill()
+        self.fleet = Fleet(options=("--steering",))
+        self.fleet.publish("edge", "cart")
+        self.fleet.connect("edge-1", "edge-2", "edge-3")
+        self.open("#view=group&name=edge")
+        expect(self.page.locator(".entry")).to_contain_text("on 3 nodes")
+        self.fleet.publish("edge", "cart", "search")
+        expect(self.page.locator(".cards")).to_contain_text("Rolling out")
+        response = self.page.request.post(
+            f"{self.fleet.address}api/v1/commands/cancel-rollout",
+            headers={"Authorization": "Bearer the-token-of-the-operators"},
+            data={"group": "edge", "author": "operator", "reason": "wrong cluster"},
+        )
+        self.assertTrue(response.ok, response.text())
+        card = self.page.locator(".card", has_text="A rollback is in effect")
+        expect(card).to_contain_text("was cancelled in step 1 by operator")
+        expect(card).to_contain_text("the next edit sends it again")
+        expect(card).to_contain_text("portolan rollback")
+        expect(self.page.locator("#group")).not_to_contain_text(re.compile("failed|held back", re.IGNORECASE))
+        self.expect_to_fit_a_phone()
 
     def test_a_shortened_nack_keeps_its_cause(self) -> None:
         self.open()

@@ -3,6 +3,9 @@
 import { h } from "./dom.js";
 import { get } from "./service.js";
 
+/** Stands for a group name that is not safe to paste. */
+const PLACEHOLDER = "GROUP";
+
 /** @type {Promise<unknown> | null} */
 let asked = null;
 
@@ -22,10 +25,12 @@ document.addEventListener("click", ({ target }) => {
  */
 export function action(subcommand, flags, ...operands) {
   asked ??= get("api/v1/commands", undefined).then(
-    ({ enabled }) => document.body.classList.toggle("has-commands", enabled),
+    ({ enabled }) => document.body.classList.add(enabled ? "has-commands" : "lacks-commands"),
     () => (asked = null),
   );
-  const line = commandLine(subcommand, flags, ...operands);
+  const line =
+    commandLine(subcommand, flags, ...operands) ??
+    withPlaceholder(commandLine(subcommand, flags, PLACEHOLDER));
   line?.classList.add("action");
   return line;
 }
@@ -52,6 +57,29 @@ export function step(purpose, line) {
 }
 
 /**
+ * A rollback command with its purpose, or the reason why the server would refuse it.
+ * @param {string} purpose
+ * @param {string} to
+ * @param {string} group
+ */
+export const rollbackStep = (purpose, to, group) => [
+  step(purpose, action("rollback", { to }, group)),
+  noTokenHint(),
+];
+
+/** It is visible only after an `action` has found the command routes off. */
+export const noTokenHint = () =>
+  h(
+    "p.step.commands-off",
+    "A rollback is not available, because this server has no command token (--command-token-file).",
+  );
+
+/** @param {HTMLElement | null} line */
+const withPlaceholder = (line) =>
+  line &&
+  h("div", line, h("p.empty", `Replace ${PLACEHOLDER} with the group's name, quoted for your shell.`));
+
+/**
  * How to connect the first node.
  * @param {string} cluster
  */
@@ -62,7 +90,8 @@ export const connectHint = (cluster) => [
     h("code", "envoy -c bootstrap.yaml"),
     ".",
   ),
-  pastable("bootstrap", { id: "proxy-1", cluster }, []),
+  pastable("bootstrap", { id: "proxy-1", cluster }, []) ??
+    withPlaceholder(pastable("bootstrap", { id: "proxy-1", cluster: PLACEHOLDER }, [])),
   h(
     "p.step",
     "Add --host and --port unless xDS is at 127.0.0.1:18000, and --grpc for a gRPC client.",

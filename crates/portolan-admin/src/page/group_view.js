@@ -5,7 +5,7 @@ import { h, render } from "./dom.js";
 import { explainSection, followExplain } from "./explain.js";
 import { STATES } from "./fleet.js";
 import { listenToFolds } from "./fold.js";
-import { followHistory, historyOf } from "./history.js";
+import { followHistory, historyOf, nodesOnOthers } from "./history.js";
 import { findingsSection, noteText } from "./problems.js";
 import { followPublications, publicationList } from "./publications.js";
 import { Document } from "./service.js";
@@ -101,8 +101,10 @@ function heading(group, nodes) {
   const counts = new Map();
   for (const { shown } of nodes) counts.set(shown, (counts.get(shown) ?? 0) + 1);
   const links = [...counts].map(([state, n]) => {
+    // After a cancelled rollout, nodes that keep the change also have the role `rolled_back`.
+    const isPartial = state === "rolled_back" && nodesOnOthers(historyOf(group)) > 0;
     // During a denial, the last publication is not the latest change.
-    const word = state === "latest" ? "ACKed" : STATES.get(state);
+    const word = state === "latest" || isPartial ? "ACKed" : STATES.get(state);
     return h(`a.state.${state}`, { href: address.link({ group, state }) }, `${word}: ${number(n)}`);
   });
   return h(

@@ -81,6 +81,13 @@ export function withShortIds(text, history) {
 }
 
 /**
+ * The number of nodes that are assigned another configuration than the one that their group is served.
+ * @param {History | null} history
+ */
+export const nodesOnOthers = (history) =>
+  (history?.entries ?? []).reduce((sum, { served, nodes }) => sum + (served ? 0 : nodes.assigned), 0);
+
+/**
  * For example "Added cluster cart, changed route routes and 2 more".
  * @param {Entry} entry
  */

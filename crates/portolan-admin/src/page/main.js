@@ -25,7 +25,11 @@ follow({
     changed(answer);
     await afterNextFrame();
   },
-  changed,
+  changed(answer) {
+    // The preview does not set the clock, because it can come from the browser's cache.
+    clock.set(answer.generated_at);
+    changed(answer);
+  },
   confirmed() {
     clock.resume();
     Object.assign(fleet, { confirmedAt: Date.now(), error: null });
@@ -48,8 +52,7 @@ for (const event of ["hashchange", "popstate", "addresschange"]) {
 listenToKeys();
 setInterval(tick, 1000);
 
-function changed({ generated_at, replica, other_replicas, summary, problems, notes, nodes }) {
-  clock.set(generated_at);
+function changed({ replica, other_replicas, summary, problems, notes, nodes }) {
   const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
   const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
   Object.assign(fleet, {

@@ -3,7 +3,7 @@
 import * as address from "./address.js";
 import { action } from "./commands.js";
 import { h, render } from "./dom.js";
-import { badge, breakable, capitalize, count, number, since } from "./text.js";
+import { badge, breakable, capitalize, count, number, plainCancellation, since } from "./text.js";
 
 /**
  * @typedef {object} Problem All problems with one cause, see `problems` in `api/v1/fleet`.
@@ -94,7 +94,10 @@ export function problemsHeadline(problems) {
 
 /** @param {{ text: string, until: string | null }} note */
 export const noteText = ({ text, until }) =>
-  until === null ? `${text}.` : `${text}, until about ${new Date(until).toLocaleTimeString()}.`;
+  until === null ? `${text}.` : `${text}, until about ${timeOfDay(until)}.`;
+
+/** @param {string} iso */
+const timeOfDay = (iso) => new Date(iso).toLocaleTimeString([], { timeZoneName: "short" });
 
 /**
  * Whether a problem has stopped a whole change before its publication. `frozen` is `null` if other changes still pass.
@@ -138,7 +141,7 @@ function line(problem) {
       " for ",
       since(problem.since),
       ": ",
-      h("span.reason", breakable(problem.reason)),
+      h("span.reason", breakable(plainCancellation(problem.reason))),
     ),
     problem.other_reasons.map(({ name, reason }) =>
       h("p", name && [h("span.name", name), ": "], h("span.reason", reason)),

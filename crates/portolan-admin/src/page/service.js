@@ -43,12 +43,13 @@ export function follow({ previewed, changed, confirmed, failed }) {
           // index.html has preloaded this answer.
           await previewed(await get("api/v1/fleet?top", signal));
         }
+        // The ETag does not cover the server's time, so a body from the browser's cache would set the clock back.
         const response = await (etag
           ? fetch(absolute(`api/v1/fleet?wait=${HOLD_SECONDS}`), {
               headers: { "If-None-Match": etag },
               signal,
             })
-          : fetch(absolute("api/v1/fleet"), { signal }));
+          : fetch(absolute("api/v1/fleet"), { cache: "no-store", signal }));
         if (response.status === 304) {
           confirmed();
         } else if (response.ok) {

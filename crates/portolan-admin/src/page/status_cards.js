@@ -1,15 +1,15 @@
 // The top of a group's page. Each card answers three questions: what is wrong and why, what changed, and what to do next.
 
 import * as address from "./address.js";
-import { action, commandLine, connectHint, step } from "./commands.js";
+import { action, commandLine, connectHint, noTokenHint, rollbackStep, step } from "./commands.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, shortId, withShortIds } from "./history.js";
+import { entryTitle, historyPath, nodesOnOthers, shortId, withShortIds } from "./history.js";
 import { isShortened, splitNack } from "./nack_text.js";
 import { endpoints, isDenial, remedy } from "./problems.js";
 import { Document } from "./service.js";
 import { quarantined, steps } from "./steering.js";
-import { ago, breakable, capitalize, count, number, since } from "./text.js";
+import { ago, breakable, capitalize, count, number, plainCancellation, since } from "./text.js";
 
 /** @import { Entry, History } from "./history.js" */
 /** @import { Problem } from "./problems.js" */
@@ -45,6 +45,8 @@ let changed = () => {};
 /** The first NACKing node. Only the details of a node name the NACKed resources. */
 const sample = new Document(() => changed());
 let sampled = /** @type {FleetNode | undefined} */ (undefined);
+/** What a rollback to `rollbackCandidate` would undo. */
+const undone = new Document(() => changed());
 
 /** @param {() => void} draw Called when the details of a NACK have loaded. */
 export function followStatus(draw) {
@@ -63,6 +65,8 @@ export function statusCards(group) {
     sampled = nacking[0];
     sample.load(sampled ? `api/v1/nodes/${encodeURIComponent(sampled.id)}` : null);
   }
+  const path = group.history && undonePath(group.history);
+  if (path !== undone.path) undone.load(path);
   /** @param {boolean} isWarning */
   const problems = (isWarning) =>
     group.problems.filter(({ warning }) => warning === isWarning).map((p) => problemCard(group, p));
@@ -157,20 +161,16 @@ const firstOf = (items, show) => [
  * @param {FleetNode[]} nodes
  */
 function nackCard(group, nodes) {
-  /** @type {{ streams: { types: { type: string, nack: { resources: string[] } | null }[] }[] } | null} */
-  const node = /** @type {any} */ (sample.data);
-  const resources = (node?.streams ?? [])
-    .flatMap(({ types }) => types)
-    .flatMap(({ type, nack }) => (nack?.resources ?? []).map((name) => [`${type} `, h("b", name)]));
-  // Later changes inherit a NACK, so the last change need not be its cause.
-  const entries = group.history?.entries ?? [];
-  const first = entries.find(({ since }) => Date.parse(since) <= Date.parse(nodes[0].since));
+  const resources = suspects()
+    .flat()
+    .map(({ type, name }) => [`${type} `, h("b", name)]);
   const head = {
     tone: "bad",
     title: `${share(group, nodes)} rejected an update (NACK)`,
     start: nodes[0].since,
     effect:
-      "They keep serving the version that they last accepted, if they have one. A restart loses that version.",
+      "Requests may be failing, because Envoy can still apply the update's removals and valid resources. " +
+      "A node keeps an earlier version of a rejected resource only if it had one, and only until that node restarts.",
   };
   return card(head, {
     Cause: reasons(nodes, (reason) => {
@@ -179,8 +179,7 @@ function nackCard(group, nodes) {
       return [breakable(context), h("b", breakable(cause)), isShortened(reason) && fold(full)];
     }),
     Resource: resources.length > 0 && firstOf(resources, (resource) => resource),
-    "Began after": first !== entries[0] && change(first),
-    "Last change": lastChange(group),
+    "Changed in": group.history && change(nackedChange(group.history)),
     "Next step": [
       h("p", "Correct the resource in the source, or revert the change there."),
       undo(group),
@@ -193,17 +192,86 @@ function nackCard(group, nodes) {
   });
 }
 
+/** For each NACK of the sampled node, the resources of which at least one is invalid. */
+function suspects() {
+  /** @type {{ streams: { types: { type: string, nack: { message: string, resources: string[] } | null }[] }[] } | null} */
+  const node = /** @type {any} */ (sample.data);
+  const types = (node?.streams ?? []).flatMap(({ types }) => types);
+  return types.flatMap(({ type, nack }) => {
+    if (!nack?.resources.length) return [];
+    // A new node NACKs its whole first response, but the message usually names the invalid resources.
+    const words = new Set(nack.message.split(/: |\\n|[\s,'"]/));
+    const named = nack.resources.filter((name) => words.has(name));
+    return [(named.length > 0 ? named : nack.resources).map((name) => ({ type, name }))];
+  });
+}
+
 /**
- * The command that ends a NACK, if there is one. No rollback helps against a NACK of endpoints or secrets.
+ * The server's default target, while nodes NACK the newest configuration. NACKs of endpoints and secrets do not count.
+ * @param {History} history
+ */
+function rollbackCandidate({ entries, previous }) {
+  if (!entries[0]?.nodes.nacking) return undefined;
+  return entries.find(({ id, was_nacked }) => id === previous && !was_nacked);
+}
+
+/** @param {History} history */
+function undonePath(history) {
+  const from = rollbackCandidate(history);
+  if (!from) return null;
+  return `${historyPath(history.name)}/diff?from=${from.id}&to=${history.entries[0].id}`;
+}
+
+/**
+ * The candidate, if it differs in a NACKed resource. A new node can reject a resource that all others accepted long ago.
+ * @param {History} history
+ */
+export function lastAccepted(history) {
+  /** @type {import("./difference.js").Difference | null} */
+  const difference = /** @type {any} */ (undone.data);
+  const differing = new Set(difference?.changes.map(({ type, name }) => `${type} ${name}`));
+  const helps = suspects().some((resources) =>
+    resources.every(({ type, name }) => differing.has(`${type} ${name}`)),
+  );
+  return helps ? rollbackCandidate(history) : undefined;
+}
+
+/**
+ * The last change of a NACKed resource, if it is known. Later configurations inherit the NACK.
+ * @param {History} history
+ */
+export function nackedChange(history) {
+  const { entries } = history;
+  const start = entries.findIndex(({ nodes }) => nodes.nacking > 0);
+  if (start < 0) return undefined;
+  const accepted = lastAccepted(history);
+  const nacks = suspects();
+  for (let at = start; at < entries.length; at += 1) {
+    const { changes, first_changes } = entries[at];
+    if (!changes) break;
+    /** @param {{ type: string, name: string }} resource */
+    const isChanged = ({ type, name }) =>
+      ["added", "changed"].some((verb) => first_changes.includes(`${verb} ${type} ${name}`));
+    const isNamed = nacks.some((resources) => resources.every(isChanged));
+    if (isNamed || (accepted && entries[at + 1] === accepted)) return entries[at];
+    const hasUnnamed = changes.added + changes.changed + changes.removed > first_changes.length;
+    if (hasUnnamed || nacks.flat().some(isChanged)) break;
+  }
+  return undefined;
+}
+
+/**
+ * The rollback that ends a NACK, if one is known.
  * @param {Group} group
  */
 function undo({ name, history }) {
-  const model = history?.entries[0];
-  const previous = history?.entries.find(({ id }) => id === history.previous);
-  if (!history?.steered || !model?.nodes.nacking || !previous || previous.was_nacked) return null;
-  return step(
-    "To return to the last accepted configuration now:",
-    action("rollback", { to: shortId(previous) }, name),
+  if (!history?.steered) return noTokenHint();
+  const target = lastAccepted(history);
+  if (target)
+    return rollbackStep("To return to the last accepted configuration now:", shortId(target), name);
+  return (
+    nackedChange(history) &&
+    h("p.empty", "To roll back, select a configuration from before that change below.")
   );
 }
 
@@ -220,41 +288,81 @@ const checkStep = ({ name }) =>
  */
 function problemCard(group, problem) {
   const { cause, replica, deletion } = problem;
-  const isRollback = cause === "rollback";
+  if (cause === "rollback") return rollbackCard(group, problem);
+  const isFrozenByOther =
+    !problem.frozen && group.problems.some((other) => other.frozen && other.replica === replica);
   const commands = replica === null ? problem.commands.map(remedy) : [];
   const others = problem.other_reasons.map(({ reason }) => reason);
   const parts = cause === "quarantine" && replica === null ? group.steering?.quarantine : null;
   const head = {
-    tone: problem.warning || isRollback ? "warn" : "bad",
+    tone: problem.warning ? "warn" : "bad",
     title: replica === null ? problem.title : `${problem.title} on ${replica}`,
     start: problem.since,
-    effect: isRollback
-      ? "Newer configurations are held back. Endpoints and secrets still follow the source."
-      : problem.frozen !== null && [
-          isDenial(problem) && "The newest change was not published. ",
-          endpoints(problem),
-        ],
+    effect: problem.frozen !== null && [
+      isDenial(problem) && "The newest change was not published. ",
+      !isFrozenByOther && endpoints(problem),
+    ],
   };
-  const reason = withShortIds(
-    isRollback ? `Rolled back ${problem.reason}` : problem.reason,
-    group.history,
-  );
-  const needsRelease = isRollback && commands.length > 0;
+  const reason = withShortIds(problem.reason, group.history);
   return card(head, {
     Cause: parts?.length ? h("ul", parts.map(quarantined)) : [reason, ...others].map(quote),
     Deletion: deletion !== null && h("code", deletion),
-    "Held back": isRollback && !group.history?.entries[0].served && lastChange(group),
+    "Next step": [h("p", problem.next_step), commands, checkStep(group)],
+  });
+}
+
+/**
+ * @param {Group} group
+ * @param {Problem} problem
+ */
+function rollbackCard(group, problem) {
+  const { history } = group;
+  const { replica } = problem;
+  const title = replica === null ? problem.title : `${problem.title} on ${replica}`;
+  const head = { tone: "warn", title, start: problem.since };
+  const cause = quote(withShortIds(`Rolled back ${plainCancellation(problem.reason)}`, history));
+  // The steering and the history describe only this replica.
+  const rollback = replica === null ? group.steering?.rollback : null;
+  if (!rollback || !history) return card(head, { Cause: cause, "Next step": problem.next_step });
+
+  const needsRelease = rollback.until === "released";
+  const served = history.entries.find((entry) => entry.served);
+  const newer = served ? history.entries.slice(0, history.entries.indexOf(served)) : [];
+  const remaining = nodesOnOthers(history);
+  const effect = [
+    remaining > 0 && h("strong", `The rollback leaves out ${count(remaining, "node")}. `),
+    needsRelease
+      ? "Newer configurations are held back. "
+      : "The next configuration change in the source ends this rollback. ",
+    "Endpoints and secrets are not rolled back.",
+  ];
+  const advice = needsRelease
+    ? releaseAdvice(group)
+    : "Revert or correct the change in the source. Otherwise the next edit sends it again.";
+  const purpose = "To keep all nodes on the earlier configuration until you release it:";
+  const canExtend = remaining > 0 || !needsRelease;
+  const rows = {
+    Cause: cause,
+    [needsRelease ? "Held back" : "Rolled back"]: newer.length > 0 && [
+      newer.slice(0, MAX_LISTED).map((entry) => h("p", change(entry))),
+      newer.length > MAX_LISTED && h("p.empty", count(newer.length - MAX_LISTED, "earlier change")),
+    ],
     "Next step": [
-      h(
-        "p",
-        needsRelease
-          ? "Correct the source first. Then release the rollback, which sends the source again."
-          : problem.next_step,
-      ),
-      commands,
+      h("p", advice),
+      problem.commands.map(remedy),
+      canExtend && served && rollbackStep(purpose, shortId(served), group.name),
       checkStep(group),
     ],
-  });
+  };
+  return card({ ...head, effect }, rows);
+}
+
+/** @param {Group} group */
+function releaseAdvice({ problems, history }) {
+  if (problems.some(isDenial)) return "Correct the source first. Then release the rollback.";
+  if (history?.entries[0]?.served)
+    return "The source matches the served configuration, so you can release the rollback.";
+  return "A release sends the current source. Review its diff below, and release once it is correct.";
 }
 
 /**

@@ -10,6 +10,10 @@ export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "
 
 export const capitalize = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+/** The server records a cancelled rollout as a failed one. */
+export const plainCancellation = (text) =>
+  text.replace(/(rollout of \w+) failed (in step \d+): cancelled by /i, "$1 was cancelled $2 by ");
+
 /** A status as a coloured word. group.css has the tones. */
 export const badge = (tone, text) => h(`span.badge.${tone}`, text);
 

@@ -1,14 +1,15 @@
 // One timeline of a group's configurations, decisions and endpoint updates. The selected entry shows its difference.
 
 import * as address from "./address.js";
-import { action, step } from "./commands.js";
+import { rollbackStep } from "./commands.js";
 import { asSent, changeList } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
 import { entryTitle, historyPath, shortId, withShortIds } from "./history.js";
 import { isDenial } from "./problems.js";
 import { Document } from "./service.js";
-import { ago, badge, capitalize, count, number } from "./text.js";
+import { lastAccepted, nackedChange } from "./status_cards.js";
+import { ago, badge, capitalize, count, number, plainCancellation } from "./text.js";
 
 /** @import { Entry, History } from "./history.js" */
 /** @import { Group } from "./status_cards.js" */
@@ -34,11 +35,12 @@ export function timeline(group, current) {
   if (!history) return null;
   const { entries } = history;
   const denial = group.problems.find(isDenial);
-  const newest = denial && !current.older ? null : entries[0];
-  const selected = entries.find(({ id }) => id === current.newer) ?? newest;
+  const urgent = denial ? null : (suspectOf(history) ?? entries[0]);
+  const preselected = current.older ? entries[0] : urgent;
+  const selected = entries.find(({ id }) => id === current.newer) ?? preselected;
   const updates = history.updates.map(({ at, text }) => ({ at, text: `changed ${text}` }));
   const events = [...(group.steering?.events ?? []), ...updates]
-    .map(({ at, text }) => ({ at, text: capitalize(withShortIds(text, history)) }))
+    .map(({ at, text }) => ({ at, text: capitalize(withShortIds(plainCancellation(text), history)) }))
     .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
   const rows = entries.map((entry) => {
     const later = events.filter(({ at }) => Date.parse(at) >= Date.parse(entry.since));
@@ -62,6 +64,13 @@ export function timeline(group, current) {
       h("p.empty", `The counts leave out the nodes of ${history.uncounted_replicas.join(", ")}.`),
   );
 }
+
+/**
+ * The change because of which nodes NACK the newest configuration.
+ * @param {History} history
+ */
+const suspectOf = (history) =>
+  history.entries[0]?.nodes.nacking > 0 ? nackedChange(history) : undefined;
 
 /**
  * @param {string} id Empty for a denied change.
@@ -100,16 +109,14 @@ function entryRow(entry, [tone, text], isSelected, current) {
  * @param {Entry} entry
  * @param {History} history
  */
-function statusOf(entry, { entries, previous }) {
+function statusOf(entry, history) {
   if (entry.nodes.nacking > 0) return ["bad", "NACKed"];
   if (entry.on_canaries) return ["busy", "Rolling out"];
   if (entry.served) return entry.nodes.acked > 0 ? ["good", "Live"] : ["plain", "Published"];
-  if (entry.denied) return ["warn", "Rolled back"];
+  if (entry.denied && entry.nodes.assigned === 0) return ["warn", "Rolled back"];
   if (entry.overtaken || entry.nodes.assigned > 0) return ["warn", "Still on some nodes"];
   if (entry.model) return ["warn", "Held back"];
-  const isFallback =
-    entry.id === previous && entry.reached === "all" && entries[0].nodes.nacking > 0;
-  if (isFallback) return ["good", "Last accepted"];
+  if (entry === lastAccepted(history) && entry.reached === "all") return ["good", "Last accepted"];
   if (entry.was_nacked) return ["plain", "Was NACKed"];
   if (entry.reached === "none") return ["plain", "Never ACKed"];
   return ["plain", entry.reached === "some" ? "Reached some nodes" : "Earlier"];
@@ -176,7 +183,8 @@ function eventRows(events, key) {
  * @param {Entry} to
  * @param {string} older
  */
-function details({ name, steering }, { entries, steered }, to, older) {
+function details({ name, steering }, history, to, older) {
+  const { entries, steered } = history;
   const others = entries.filter((entry) => entry !== to);
   const chosen = others.find(({ id }) => id === older);
   // Several changes can wait behind a rollout or a rollback, and the nodes get them together.
@@ -193,7 +201,9 @@ function details({ name, steering }, { entries, steered }, to, older) {
     !from && h("option", { value: "" }, "nothing"),
     options,
   );
-  const canRestore = steered && !to.model && !to.served;
+  const suspect = suspectOf(history);
+  const hasNackedResource = suspect && entries.indexOf(to) <= entries.indexOf(suspect);
+  const canRestore = steered && !to.model && !to.served && !hasNackedResource;
   return h(
     "div.selection",
     { "data-key": `selection ${to.id}` },
@@ -205,9 +215,10 @@ function details({ name, steering }, { entries, steered }, to, older) {
     from ? changes() : h("p.empty", "No earlier configuration is stored."),
     to.omitted > 0 && h("p.empty", `Not stored: ${count(to.omitted, "resource")} with secrets.`),
     canRestore &&
-      step(
+      rollbackStep(
         "Return to this configuration. Endpoints and secrets are not rolled back:",
-        action("rollback", { to: shortId(to) }, name),
+        shortId(to),
+        name,
       ),
   );
 }
