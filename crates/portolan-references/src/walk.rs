@@ -367,9 +367,14 @@ impl<'a> Walk<'a> {
         } else {
             Strength::Hard
         };
-        // A name that ends in `/*` is a glob of single resources. Any other name is that of a list of them.
+        // A path that ends in `/*` is a glob of single resources, and context parameters can follow it. Any other name is a list.
+        let is_glob = || {
+            name.split('?')
+                .next()
+                .is_some_and(|path| path.ends_with("/*"))
+        };
         let target = match discovers.list {
-            Some(list) if !name.ends_with("/*") => list,
+            Some(list) if !is_glob() => list,
             _ => &discovers.target,
         };
         self.find(target, name, strength, Some(through), leaf);

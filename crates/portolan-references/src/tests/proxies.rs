@@ -60,6 +60,10 @@ edges! {
         elsewhere ENDPOINT "e" "name",
     ];
 
+    glob_with_context_parameters: ENDPOINT r#"endpoints { leds_cluster_locality_config {
+        leds_config @ADS leds_collection_name: "xdstp://a/e/*?b=2&a=1"
+    } }"# => [hard LOCALITY_ENDPOINT "xdstp://a/e/*?a=1&b=2" "endpoints[0].leds_cluster_locality_config.leds_collection_name"];
+
     list_of_locality_endpoints: ENDPOINT r#"endpoints { leds_cluster_locality_config {
         leds_config @ADS leds_collection_name: "xdstp://a/envoy.config.endpoint.v3.LbEndpointCollection/e"
     } }"# => [hard ENDPOINT_LIST "xdstp://a/envoy.config.endpoint.v3.LbEndpointCollection/e" "endpoints[0].leds_cluster_locality_config.leds_collection_name"];

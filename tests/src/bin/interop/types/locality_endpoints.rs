@@ -65,14 +65,14 @@ impl Service {
             zone.lb_config = Some(LbConfig::LedsClusterLocalityConfig(
                 LedsClusterLocalityConfig {
                     leds_config: Some(self.source.clone()),
-                    leds_collection_name: format!("{COLLECTIONS}/{name}/*"),
+                    leds_collection_name: format!("{COLLECTIONS}/{name}/*?shard=1"),
                 },
             ));
             zone
         });
         let member = Resource::builder(
             well_known::LOCALITY_ENDPOINT,
-            format!("{COLLECTIONS}/full/backend"),
+            format!("{COLLECTIONS}/full/backend?shard=1"),
             build::lb_endpoint(self.backend).encode_to_vec(),
         );
         let manager =
