@@ -25,7 +25,10 @@ use super::target::DelayedRemovals;
 ///
 /// Only nodes that are connected when the wait starts count.
 #[derive(Clone, Debug)]
-pub struct WaitScope<G> {
+pub struct WaitScope<G>(Scope<G>);
+
+#[derive(Clone, Debug)]
+struct Scope<G> {
     selection: Selection<G>,
     removals: DelayedRemovals,
 }
@@ -70,24 +73,24 @@ impl<G: GroupKey> WaitScope<G> {
     /// ```
     #[must_use]
     pub const fn without_delayed_removals(mut self) -> Self {
-        self.removals = DelayedRemovals::Ignore;
+        self.0.removals = DelayedRemovals::Ignore;
         self
     }
 
     const fn new(selection: Selection<G>) -> Self {
-        Self {
+        Self(Scope {
             selection,
             removals: DelayedRemovals::Await,
-        }
+        })
     }
 
     pub(super) fn removals(&self) -> DelayedRemovals {
-        self.removals
+        self.0.removals
     }
 
     /// The groups in the scope; `None` if it is not limited to groups.
     pub(in crate::delivery_tracker) fn group_names(&self) -> Option<&BTreeSet<G>> {
-        match &self.selection {
+        match &self.0.selection {
             Selection::Groups(groups) => Some(groups),
             Selection::All | Selection::Nodes(_) => None,
         }
@@ -95,7 +98,7 @@ impl<G: GroupKey> WaitScope<G> {
 
     /// The node ids in the scope; `None` if it is not limited to nodes.
     pub(in crate::delivery_tracker) fn node_ids(&self) -> Option<&BTreeSet<String>> {
-        match &self.selection {
+        match &self.0.selection {
             Selection::Nodes(ids) => Some(ids),
             Selection::All | Selection::Groups(_) => None,
         }
