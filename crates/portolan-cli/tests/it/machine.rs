@@ -38,8 +38,7 @@ impl PipedServer {
         let process = Command::new("sh")
             .args(["-c", &format!("{setup} && exec \"$0\" \"$@\"")])
             .args([env!("CARGO_BIN_EXE_portolan"), "serve"])
-            // Each warning starts with this path.
-            .arg(directory.path().join("./".repeat(400)))
+            .arg(directory.path())
             .args(["--listen=127.0.0.1:0", "--metrics=0", "--admin=0"])
             .args(options)
             .stdout(writer.try_clone().unwrap())
@@ -66,12 +65,16 @@ impl PipedServer {
         Some(client)
     }
 
-    /// Adds the cluster `api` to the files. Each of the `warnings` has a line of more than 1,000 bytes.
+    /// Adds the cluster `api` to the files. Each of the `warnings` has a line of more than 50 kB.
     fn change(&self, warnings: usize) {
         let mut text = format!("- {{ \"@type\": {CLUSTER}, name: api, type: STATIC }}\n");
         text += "- \"@type\": type.googleapis.com/envoy.config.route.v3.RouteConfiguration\n  name: routes\n  virtual_hosts:\n";
+        // A warning names both routes. A few long warnings take much less CPU time than thousands of short ones.
+        let name = "r".repeat(25_000);
+        let route = format!(
+            "{{ name: {name}, match: {{ prefix: / }}, direct_response: {{ status: 200 }} }}"
+        );
         for number in 0..warnings {
-            let route = "{ match: { prefix: / }, direct_response: { status: 200 } }";
             text += &format!(
                 "  - {{ name: h{number}, domains: [h{number}], routes: [{route}, {route}] }}\n"
             );
@@ -141,7 +144,7 @@ async fn output_that_is_not_read_stops_neither_changes_nor_the_shutdown() {
     let mut server = PipedServer::start("true", &[]);
     let mut client = server.node("proxy").await.unwrap();
     // A pipe holds 64 KiB.
-    server.change(200);
+    server.change(4);
     assert_eq!(client.accept_names().await, ["api"]);
     server.node("late").await.unwrap();
     server.terminate().await;
@@ -150,7 +153,7 @@ async fn output_that_is_not_read_stops_neither_changes_nor_the_shutdown() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_queue_drops_lines_and_reports_their_number() {
     let mut server = PipedServer::start("true", &[]);
-    server.change(5_000);
+    server.change(100);
     server.until_lines_are_dropped().await;
     let mut output = server.output.take().unwrap();
     let read = move || text_after(&mut output, "because it could not be written lines=");
