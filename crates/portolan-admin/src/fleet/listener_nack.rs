@@ -29,11 +29,13 @@ impl ListenerNack {
         if *resource.type_url() != LISTENER {
             return false;
         }
-        let text = NackText::read(self.rejection.message());
-        if text.entries() > 0 {
-            return text.lists(resource.name());
+        // After an ACK, the NACK can be for a later change that drains nothing itself.
+        let has_acked_since = self.last_ack >= Some(changed);
+        if has_acked_since {
+            return false;
         }
         // Without a list, the node has applied nothing since its last ACK.
-        self.last_ack < Some(changed)
+        let text = NackText::read(self.rejection.message());
+        text.entries() == 0 || text.lists(resource.name())
     }
 }

@@ -247,3 +247,28 @@ async fn a_listener_that_all_nodes_nack_drains_neither_then_nor_at_its_revert() 
         assert_eq!(notes(&fleet), expected, "{errors:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn nacking_a_new_filter_chain_does_not_hide_an_earlier_drain() {
+    let bed = Bed::new();
+    bed.publish("edge", [listener_to("a").to_resource()]);
+    let mut client = proxy(&bed, "n").await;
+    let mut listener = listener_to("b");
+    bed.publish("edge", [listener.to_resource()]);
+    ack_all(&mut client).await;
+
+    let mut added = listener.filter_chains[0].clone();
+    added
+        .filter_chain_match
+        .get_or_insert_default()
+        .source_ports = vec![2];
+    listener.filter_chains.push(added);
+    bed.publish("edge", [listener.to_resource()]);
+    let response = client.next().await.unwrap();
+    client.answer(
+        &response,
+        Some("Error adding/updating listener(s) db: bad path\n"),
+    );
+    sleep(Duration::from_secs(2)).await;
+    assert_eq!(notes(&bed.json("/api/v1/fleet").await), [DRAIN]);
+}
