@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
-use portolan_core::{Facts, Name, Reference, Resource, Snapshot, TypeUrl};
+use portolan_core::{Name, Reference, Resource, Snapshot, TypeUrl};
 
 use crate::Checks;
 use crate::audience::{Audience, is_grpc_listener};
@@ -15,12 +15,15 @@ use crate::schema::grpc_fields::without_unread;
 /// The types that gRPC requests besides listeners. A resource of another type can only be meant for Envoy.
 const BELOW_LISTENERS: &[TypeUrl] = &[ROUTE, CLUSTER, ENDPOINT];
 
+/// A resource's first reference to each target. All targets can go missing at once, so a lookup must not scan them.
+type ReferencesByTarget = BTreeMap<(TypeUrl, Name), Reference>;
+
 #[derive(Debug, Default)]
 pub(crate) struct GrpcOnly {
     grpc_listeners: usize,
     is_grpc_only: bool,
     /// The resources whose current version has referred to a missing one. Those for gRPC have the references that it reads.
-    with_missing: BTreeMap<(TypeUrl, Name), Option<Facts>>,
+    with_missing: BTreeMap<(TypeUrl, Name), Option<ReferencesByTarget>>,
 }
 
 impl GrpcOnly {
@@ -75,17 +78,24 @@ impl GrpcOnly {
         let audience = self.audience_of(referrer);
         let type_url = referrer.type_url();
         let key = (type_url.clone(), referrer.name().clone());
-        let facts = self.with_missing.entry(key).or_default();
+        let read = self.with_missing.entry(key).or_default();
         if audience == Audience::Envoy {
             return Some(missing.clone());
         }
-        let facts = facts.get_or_insert_with(|| {
+        let target_of =
+            |reference: &Reference| (reference.target().clone(), reference.name().clone());
+        let read = read.get_or_insert_with(|| {
             let body = without_unread(audience, type_url.as_str(), &referrer.body());
-            checks.references.facts(type_url, &body.into())
+            let facts = checks.references.facts(type_url, &body.into());
+            let mut by_target = ReferencesByTarget::new();
+            for reference in facts.references() {
+                by_target
+                    .entry(target_of(reference))
+                    .or_insert_with(|| reference.clone());
+            }
+            by_target
         });
-        let is_same =
-            |read: &&Reference| read.target() == missing.target() && read.name() == missing.name();
-        facts.references().iter().find(is_same).cloned()
+        read.get(&target_of(missing)).cloned()
     }
 
     /// A resource that is valid for Envoy and has all its targets has the same verdict for each audience.
