@@ -18,6 +18,16 @@ const AROUND_MANAGER: [&str; 2] = [
     "envoy.config.listener.v3.FilterChain",
 ];
 
+/// The keys of a filter, whose `typed_config` contains the extension's message.
+const FILTER_KEYS: [&str; 6] = [
+    "name",
+    "disabled",
+    "is_optional",
+    "isOptional",
+    "typed_config",
+    "typedConfig",
+];
+
 /// The number of fields that an error lists.
 const MAX_NAMES: usize = 5;
 
@@ -33,6 +43,7 @@ impl Encoder<'_> {
         let is_outermost = self.enclosing.is_empty();
         // The first unknown key of a pasted filter is usually `name`, whose own hint would mislead.
         let has_outer_level = is_outermost
+            && FILTER_KEYS.contains(&key)
             && message.package_name().starts_with("envoy.extensions.")
             && object
                 .fields()

@@ -97,6 +97,14 @@ fn a_pasted_filter_gets_the_hint_about_its_level_whichever_key_is_first() {
 }
 
 #[test]
+fn a_misspelled_key_keeps_its_hint_beside_a_stray_typed_config() {
+    assert_error(
+        build::http_connection_manager("routes").with_yaml("stat_prefx: a\ntyped_config: {}"),
+        &["did you mean \"stat_prefix\""],
+    );
+}
+
+#[test]
 fn only_a_blank_message_gets_the_proposal_of_braces() {
     assert_error(cluster().with_yaml("outlier_detection:"), &["`{}`"]);
     for yaml in [
