@@ -571,6 +571,19 @@ class PageTest(unittest.TestCase):
         for name in ["a'; b '", "a\nb", "a\\", "a\u202e"]:
             self.assertIsNone(self.page.evaluate(line, name), name)
 
+    def test_a_group_shows_a_note_whose_shortened_list_may_include_it(self) -> None:
+        self.fleet.publish("edge", "web")
+        self.open()
+        fleet = self.page.request.get(f"{self.fleet.address}api/v1/fleet?fresh").json()
+        self.page.route(re.compile(r"/api/v1/fleet\?wait="), lambda route: None)
+        self.page.route("**/api/v1/fleet", lambda route: route.fulfill(json=fleet, headers={"ETag": '"1"'}))
+        for group_count, is_visible in [(2, True), (1, False)]:
+            fleet["notes"] = [{"text": "draining", "groups": ["other"], "group_count": group_count, "until": None}]
+            self.page.goto("about:blank")
+            self.open("#view=group&name=edge")
+            expect(self.page.locator("#notes")).to_contain_text("draining")
+            expect(self.page.locator("#notes")).to_be_visible(visible=is_visible)
+
     def test_a_group_shows_its_resources_and_differences(self) -> None:
         self.fleet.publish("edge", "web")
         self.fleet.connect("edge-1")

@@ -56,6 +56,7 @@ function draw() {
   if (current.view !== "group" || !fleet) return;
   const { name } = current;
   const nodes = fleet.nodes.filter((node) => node.group === name);
+  keepShortenedBanners(name);
   if (!details.data) {
     const { error } = details;
     const text = error?.status === 404 ? "There is no group with this name." : error?.message;
@@ -94,6 +95,18 @@ function draw() {
   for (const field of page.querySelectorAll("[data-value]")) {
     if (field.value !== field.dataset.value) field.value = field.dataset.value;
   }
+}
+
+/**
+ * A note or problem lists only its first groups. If it may apply to this group too, the fleet's banner stays visible.
+ * @param {string} name
+ */
+function keepShortenedBanners(name) {
+  const mayApply = ({ groups, group_count }) =>
+    group_count > groups.length && !groups.includes(name);
+  const remoteProblems = fleet.problems.filter(({ replica }) => replica !== null);
+  document.getElementById("problems").classList.toggle("may-apply", remoteProblems.some(mayApply));
+  document.getElementById("notes").classList.toggle("may-apply", fleet.notes.some(mayApply));
 }
 
 /** The name, and a link to the nodes in each state. */
