@@ -1,6 +1,7 @@
 //! Starts a group without a snapshot from the [last accepted model](crate::last_accepted).
 
 use portolan_core::internal::{catch_panic, lock};
+use portolan_core::well_known::LISTENER;
 use portolan_core::{GroupKey, Snapshot};
 
 use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
@@ -23,6 +24,10 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         // A translator may panic for a workload that only the newest model has. That must not cost the group its snapshot.
         let first = catch_panic(move || self.first_snapshot(&model, group, assignment, newest));
         let first = first.ok().flatten()?;
+        // The kept model predates this workload, so its proxy could serve nothing.
+        if has_listeners(newest) && !has_listeners(&first) {
+            return None;
+        }
 
         // The assignment turns the guard off for any earlier permission, because the group has published nothing since.
         let guard = if assignment.deletion_allowed_at > kept {
@@ -46,10 +51,31 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         if !lock(last_accepted).has_denial(denial) {
             return None;
         }
+        // A gate that limits the size of a change can deny the sum of many valid ones, with the same message as for another
+        // tenant's mistake. Unlike a deletion ID or a finding, that message need not identify any resource.
+        let is_by_custom_gate = denied.deletion().is_none() && !denied.is_by_checks();
+        if is_by_custom_gate && self.passes_alone(group, assignment, newest) {
+            return None;
+        }
         // One publication has both the configuration and the endpoints that pass, so the node never sees the replaced endpoints.
         denied.mixed.get_or_insert(first);
         denied.started_from = Some(kept);
         Some(result)
+    }
+
+    /// Whether all gates accept `newest` as the group's first snapshot.
+    fn passes_alone(&self, group: &G, assignment: &Assignment<D>, newest: &Snapshot) -> bool {
+        let base = Base::new(None, None);
+        let guard = DeletionGuard::On;
+        let result = self.assess(
+            group,
+            assignment,
+            guard,
+            base,
+            newest.clone(),
+            Purpose::Validate,
+        );
+        matches!(result.judgement, Judgement::Publish(_))
     }
 
     /// The snapshot of the kept model, if the translator and all gates accept it.
@@ -80,4 +106,8 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
             _ => None,
         }
     }
+}
+
+fn has_listeners(snapshot: &Snapshot) -> bool {
+    snapshot.set(&LISTENER).is_some_and(|set| !set.is_empty())
 }

@@ -86,6 +86,33 @@ impl Gate<String> for Frozen {
     }
 }
 
+#[derive(Debug)]
+struct AtMostOneCluster;
+
+impl Gate<String> for AtMostOneCluster {
+    fn check(&self, proposal: &Proposal<'_, String>) -> Result<(), GateError> {
+        if proposal.next().set(&CLUSTER).unwrap().len() > 1 {
+            return Err(GateError::new("too many clusters"));
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_starts_from_the_older_model_only_if_a_gate_denies_the_content() {
+    let denies_change = Bed::with(|builder| builder.with_gate(Frozen));
+    let denies_content = Bed::with(|builder| builder.with_gate(AtMostOneCluster));
+    for (bed, expected) in [(denies_change, &["a", "b"][..]), (denies_content, &["a"])] {
+        bed.node_connects("running");
+        bed.settle(Model::of(["a"])).await;
+        bed.settle(Model::of(["a", "b"])).await;
+        bed.node_connects("new");
+        bed.publisher.flush().await.unwrap();
+        assert_eq!(bed.served("running").unwrap(), ["a"]);
+        assert_eq!(bed.served("new").unwrap(), expected);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_denied_by_a_gate_is_not_published() {
     let bed = Bed::with(|builder| builder.with_gate(Frozen));

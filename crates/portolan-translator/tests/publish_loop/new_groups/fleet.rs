@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Resource, SnapshotBuilder, SnapshotWriter};
 use portolan_translator::{
     BoxError, Change, Outcome, PublishLoop, PublishReport, Publisher, WatchedGroups,
@@ -17,6 +17,8 @@ pub(super) enum Tenant {
     Clusters(u8),
     /// Twelve clusters, of which this one is malformed.
     Malformed(u8),
+    /// A listener, and no clusters.
+    OnlyListener,
     Error,
     Panic,
 }
@@ -34,6 +36,10 @@ impl Model {
         let (clusters, malformed) = match self.tenant_of(pod) {
             Tenant::Clusters(clusters) => (clusters, None),
             Tenant::Malformed(number) => (12, Some(number)),
+            Tenant::OnlyListener => {
+                out.insert(Resource::builder(LISTENER, "own", Vec::new()))?;
+                (0, None)
+            }
             Tenant::Error => return Err("no such workload".into()),
             Tenant::Panic => panic!("no such workload"),
         };

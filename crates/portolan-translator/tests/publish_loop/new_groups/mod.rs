@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use portolan_translator::Change;
 
-use self::fleet::Tenant::{Clusters, Error, Malformed, Panic};
+use self::fleet::Tenant::{Clusters, Error, Malformed, OnlyListener, Panic};
 use self::fleet::{Fleet, Model, Served, rest};
 
 const GOOD: Model = Model(1, [Clusters(12); 2]);
@@ -146,4 +146,13 @@ async fn publishing_the_previous_model_again_serves_the_groups_that_missed_it() 
         fleet.publish(GOOD).await;
         assert_eq!(fleet.served("a2"), Some(complete(1, 1)));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_without_listeners_in_the_kept_model_starts_from_the_newest() {
+    let with_new_workload = Model(3, [Clusters(0), OnlyListener]);
+    let fleet = Fleet::after(&["a1"], &[GOOD, EMPTY, with_new_workload]).await;
+    assert_eq!(fleet.join("b1").await.unwrap().clusters, 0);
+    assert_eq!(fleet.denial("b1"), None);
+    assert_eq!(fleet.join("a2").await, Some(complete(1, 3)));
 }
