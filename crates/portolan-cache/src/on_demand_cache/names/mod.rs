@@ -192,27 +192,28 @@ impl<K: GroupKey> Names<K> {
         }
     }
 
-    /// Removes a subscription to a name. Returns the published names that change.
-    pub(super) fn unsubscribe(&mut self, requested: &RequestedName<K>) -> Vec<Key> {
-        let key = requested.key();
-        let group = self.groups.get_mut(&requested.group);
-        let Some(entry) = group.and_then(|group| group.entries.get_mut(&key)) else {
-            return Vec::new();
-        };
+    /// Removes a subscription to a name. Returns the published names that change, and their group.
+    ///
+    /// All groups share the limit on kept results, so keeping this result can evict one of another group.
+    pub(super) fn unsubscribe(&mut self, requested: &RequestedName<K>) -> Option<(K, Vec<Key>)> {
+        let group = self.groups.get_mut(&requested.group)?;
+        let entry = group.entries.get_mut(&requested.key())?;
         entry.subscribers = entry.subscribers.saturating_sub(1);
         let ticket = entry.ticket;
         if entry.subscribers > 0 {
-            return Vec::new();
+            return None;
         }
         let is_kept = entry.kept && entry.stage == Stage::Known;
         if !is_kept || self.outdated.contains(ticket) {
-            return self.forget(ticket);
+            return Some((requested.group.clone(), self.forget(ticket)));
         }
         self.idle.push(ticket, 0);
-        match self.idle.first() {
-            Some(oldest) if self.idle.len() > self.limits.kept() => self.forget(oldest),
-            _ => Vec::new(),
+        if self.idle.len() <= self.limits.kept() {
+            return None;
         }
+        let oldest = self.idle.first()?;
+        let group = self.tickets.get(&oldest)?.group.clone();
+        Some((group, self.forget(oldest)))
     }
 
     /// Updates the names of a group after its base changed.

@@ -124,10 +124,15 @@ impl<K: GroupKey> Store<K> {
     ) {
         let of = |name: &Name| RequestedName::new(group.clone(), url.clone(), name.clone());
         let mut changed = Vec::new();
+        let mut evicted: BTreeMap<K, Vec<_>> = BTreeMap::new();
         for names in removed.chunks(LOCKED_NAMES) {
             let mut state = self.state();
             for name in names {
-                changed.extend(state.names.unsubscribe(&of(name)));
+                match state.names.unsubscribe(&of(name)) {
+                    Some((owner, keys)) if owner == *group => changed.extend(keys),
+                    Some((owner, keys)) => evicted.entry(owner).or_default().extend(keys),
+                    None => {}
+                }
             }
         }
         let mut is_rebased = false;
@@ -144,6 +149,11 @@ impl<K: GroupKey> Store<K> {
         }
         for keys in changed.chunks(PUBLISHED_NAMES) {
             self.publish(group, keys);
+        }
+        for (owner, keys) in &evicted {
+            for keys in keys.chunks(PUBLISHED_NAMES) {
+                self.publish(owner, keys);
+            }
         }
         self.wake();
     }

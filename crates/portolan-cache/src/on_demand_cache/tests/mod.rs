@@ -326,6 +326,20 @@ fn the_oldest_result_without_a_subscription_is_removed_first() {
 }
 
 #[test]
+fn a_result_that_another_group_evicts_leaves_its_snapshot() {
+    let bed = bed(OnDemandLimits::default().with_kept(1));
+    let mut streams = [bed.open("x"), bed.open("y")];
+    for stream in &mut streams {
+        stream.subscribe(&["od"]);
+        let found = Resolution::found(cluster("od", b"1")).keep(Keep::For(SECOND * 60));
+        bed.resolutions
+            .answer(bed.resolve_one(SECOND), found, SECOND);
+        stream.unsubscribe(&["od"]);
+    }
+    assert_eq!(streams.map(|stream| stream.sees("od")), ["-", "1"]);
+}
+
+#[test]
 fn names_in_the_base_are_not_resolved() {
     let bed = bed(OnDemandLimits::default());
     let mut a = bed.open("x");
