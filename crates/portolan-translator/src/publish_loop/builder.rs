@@ -205,6 +205,9 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     /// towards this limit. A group with two such translations may not take the last free thread, so with a
     /// concurrency of 2 or more, one hanging group cannot stop the others. Several hanging groups can still occupy all
     /// threads, and the loop then waits until one returns.
+    ///
+    /// Each running translation also occupies one of Tokio's blocking threads. Up to `groups` idle threads stay until
+    /// the loop ends.
     pub fn with_concurrency(mut self, groups: usize) -> Self {
         self.config.concurrency = groups.max(1);
         self
