@@ -6,15 +6,15 @@ use std::sync::Mutex;
 
 use portolan_core::internal::{GRPC_SERVER_PREFIX, lock};
 use portolan_core::well_known::LISTENER;
-use portolan_core::{LogLimit, Name, Peer, TypeUrl};
+use portolan_core::{LogLimit, Name, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
-use tracing::field;
+use tracing::field::{self, DisplayValue};
 
-use crate::CloseReason;
 use crate::grpc_status::Rejection;
 use crate::panics::Panics;
 use crate::text::{Few, MAX_LOGGED, cut};
+use crate::{CloseReason, StreamInfo};
 
 /// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as
 /// often as they want.
@@ -41,6 +41,17 @@ pub(crate) struct ClientLog {
 /// The number of events with a line of level INFO or WARN.
 const EVENT_KINDS: usize = 10;
 
+/// The fields that name a client in a warning.
+///
+/// The stream's span has them too, but a `warn` filter disables it. The span cannot use a higher level, because `log`
+/// loggers and subscribers with span events would then report every healthy stream at that level.
+pub(crate) fn node_and_peer(
+    stream: &StreamInfo,
+) -> (Option<&str>, Option<DisplayValue<SocketAddr>>) {
+    let node = stream.node().map(|node| cut(node.id(), MAX_LOGGED));
+    (node, stream.peer().address().map(field::display))
+}
+
 impl ClientLog {
     /// A node has opened its first stream.
     pub(crate) fn connected(&self, node: &str) {
@@ -51,20 +62,28 @@ impl ClientLog {
 
     /// The server closed a stream because of its client. Otherwise an operator would see only that a client has no
     /// configuration.
-    pub(crate) fn denied(&self, peer: &Peer, reason: &CloseReason) {
+    pub(crate) fn denied(&self, stream: &StreamInfo, reason: &CloseReason) {
+        let (node, peer) = node_and_peer(stream);
         let status = reason.status();
         let reason = reason.name();
         let code = status.code();
         let text = status.message();
-        let address = peer.address().map(|address| address.ip());
+        let address = stream.peer().address().map(|address| address.ip());
         self.denied.write((address, text), |suppressed| {
-            tracing::warn!(reason, ?code, text, suppressed, "client denied")
+            tracing::warn!(node, peer, reason, ?code, text, suppressed, "client denied")
         });
     }
 
-    pub(crate) fn slow_admission(&self, node: &str) {
+    pub(crate) fn slow_admission(&self, node: &str, peer: Option<SocketAddr>) {
+        let node = cut(node, MAX_LOGGED);
+        let peer = peer.map(field::display);
         self.slow_admission.write(node, |suppressed| {
-            tracing::warn!(suppressed, "admission check takes more than 10 s");
+            tracing::warn!(
+                node,
+                peer,
+                suppressed,
+                "admission check takes more than 10 s"
+            );
         });
     }
 
@@ -104,8 +123,9 @@ impl ClientLog {
     }
 
     /// A stream has waited long for its first publication. The nodes of a group share one line for each remedy.
-    pub(crate) fn no_snapshot(&self, group: Option<&str>, has_resources: bool) {
-        let group = cut(group.unwrap_or_default(), MAX_LOGGED);
+    pub(crate) fn no_snapshot(&self, stream: &StreamInfo, has_resources: bool) {
+        let (node, peer) = node_and_peer(stream);
+        let group = cut(stream.group().unwrap_or_default(), MAX_LOGGED);
         // A client with resources was served before, so its bootstrap has worked.
         let remedy = if has_resources {
             "the client has reconnected and keeps its configuration; check that the source is valid and still has this group; if the source or a check has failed, an earlier line has the error"
@@ -115,6 +135,8 @@ impl ClientLog {
         self.no_snapshot
             .write((group, has_resources), |suppressed| {
                 tracing::warn!(
+                    node,
+                    peer,
                     group,
                     remedy,
                     suppressed,
@@ -124,8 +146,9 @@ impl ClientLog {
     }
 
     /// A client has waited long for names that do not exist. All nodes with these names share one line.
-    pub(crate) fn unknown_names(&self, group: Option<&str>, type_url: &TypeUrl, names: &[Name]) {
-        let group = cut(group.unwrap_or_default(), MAX_LOGGED);
+    pub(crate) fn unknown_names(&self, stream: &StreamInfo, type_url: &TypeUrl, names: &[Name]) {
+        let (node, peer) = node_and_peer(stream);
+        let group = cut(stream.group().unwrap_or_default(), MAX_LOGGED);
         let is_for_servers = names
             .iter()
             .all(|name| name.starts_with(GRPC_SERVER_PREFIX));
@@ -138,7 +161,7 @@ impl ClientLog {
         };
         let type_url = type_url.as_str();
         self.unknown_names.write((type_url, names), |suppressed| {
-            tracing::warn!(group, type_url, names = ?Few(names), remedy, suppressed, "client requests names that do not exist");
+            tracing::warn!(node, peer, group, type_url, names = ?Few(names), remedy, suppressed, "client requests names that do not exist");
         });
     }
 

@@ -20,7 +20,7 @@ use portolan::{ControlPlaneBuilder, TokioClock};
 use portolan_harness::Delta;
 use tokio::time::sleep;
 use tracing::field::Field;
-use tracing::span::{Id, Record};
+use tracing::span::{Attributes, Id};
 use tracing::{Event, Level, Metadata};
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::{Layer, Registry, registry};
@@ -29,7 +29,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Records each event with the node of its span, like the filter `info,portolan_server=warn`.
+/// Records each event and span, like the filter `info,portolan_server=warn`.
 struct Log;
 
 impl Layer<Registry> for Log {
@@ -40,21 +40,18 @@ impl Layer<Registry> for Log {
         *metadata.level() <= Level::INFO
     }
 
-    fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, Registry>) {
-        let span = context.span(id).unwrap();
-        values.record(&mut |field: &Field, value: &dyn Debug| {
-            span.extensions_mut().replace(format!(" {field}={value:?}"));
-        });
+    fn on_new_span(&self, span: &Attributes<'_>, _: &Id, _: Context<'_, Registry>) {
+        LINES
+            .lock()
+            .unwrap()
+            .push(format!("span {}", span.metadata().name()));
     }
 
-    fn on_event(&self, event: &Event<'_>, context: Context<'_, Registry>) {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, Registry>) {
         let mut line = event.metadata().level().to_string();
         event.record(&mut |field: &Field, value: &dyn Debug| {
             write!(line, " {field}={value:?}").unwrap()
         });
-        if let Some(span) = context.event_span(event) {
-            line.extend(span.extensions().get::<String>().cloned());
-        }
         LINES.lock().unwrap().push(line);
     }
 }
@@ -145,7 +142,7 @@ async fn an_admission_check_is_logged_after_10_s_and_continues() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_a_stream_is_logged_once_with_its_node() {
+async fn a_panic_in_a_stream_is_logged_once() {
     let with_check = builder().with_admission(Faulty).start();
     let hash = from_fn(|_, _| -> Result<String, _> { panic!("in the hash") });
     let with_hash = ControlPlane::builder(hash, translate).start();
@@ -154,12 +151,12 @@ async fn a_panic_in_a_stream_is_logged_once_with_its_node() {
             let ended = connect(plane.xds(), "unlucky").await.next().await;
             assert_eq!(ended.unwrap_err().code(), tonic::Code::Internal);
         }
-        assert_eq!(count(&["ERROR", panic, "unlucky"]), 1, "{panic}");
+        assert_eq!(count(&["ERROR", panic]), 1, "{panic}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_nack_and_the_panic_of_its_reader_name_the_node_under_a_warn_filter() {
+async fn a_warn_filter_passes_a_nack_with_its_node_and_a_panic_but_no_span() {
     let clusters = ResourceTypes::well_known()
         .get(CLUSTER)
         .with_nack_reader(|_| panic!("in the reader"));
@@ -173,7 +170,9 @@ async fn a_nack_and_the_panic_of_its_reader_name_the_node_under_a_warn_filter() 
     client.nack(&response, "no");
     sleep(SECOND).await;
     assert_eq!(count(&["WARN", "NACKed", r#"error="no""#, "picky"]), 1);
-    assert_eq!(count(&["ERROR", "in the reader", "picky"]), 1);
+    assert_eq!(count(&["ERROR", "in the reader"]), 1);
+    // A `log` logger would print the span of every healthy stream.
+    assert_eq!(count(&["span xds_stream"]), 0);
 }
 
 #[tokio::test(start_paused = true)]

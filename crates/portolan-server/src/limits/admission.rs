@@ -80,13 +80,14 @@ pub(crate) async fn decide(
     log: &ClientLog,
 ) -> Result<(), CloseReason> {
     let node = request.node.id();
+    let peer = request.peer.address();
     let started = Instant::now();
     let check = async move { admission.admit_boxed(request).await };
     let mut check = pin!(log.panics.contain_future("an admission check", check));
     let in_time = timeout(SLOW_CHECK, &mut check).await;
     // A check that blocks its thread completes before the timeout is polled.
     if started.elapsed() >= SLOW_CHECK {
-        log.slow_admission(node);
+        log.slow_admission(node, peer);
     }
     let decision = match in_time {
         Ok(decision) => decision,

@@ -11,16 +11,16 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::{Code, Status};
-use tracing::{Instrument, Span, field};
+use tracing::{Instrument, Span};
 
 use super::{LoadReport, LoadService, Shared};
 use crate::grpc_status::Rejection;
 use crate::limits::admission::decide;
 use crate::limits::stream_count::Place;
+use crate::log::node_and_peer;
 use crate::peer::connection_of;
 use crate::service::accept;
 use crate::stream::Signal;
-use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Bounds, Requests, load_report, parse_node};
 use crate::{AdmissionRequest, CloseReason, Method, RequestInfo, StreamInfo};
 
@@ -82,7 +82,7 @@ impl LoadStream {
         };
         if reason.is_denial() {
             self.span()
-                .in_scope(|| self.shared.server.log.denied(self.info.peer(), &reason));
+                .in_scope(|| self.shared.server.log.denied(&self.info, &reason));
         }
         match reason.status() {
             status if status.code() == Code::Ok => Ok(None),
@@ -90,11 +90,9 @@ impl LoadStream {
         }
     }
 
-    /// Names the client in log lines of any level.
     fn span(&self) -> Span {
-        let peer = self.info.peer().address().map(field::display);
-        let node = self.info.node().map(|node| cut(node.id(), MAX_LOGGED));
-        tracing::error_span!("load_stream", peer, node)
+        let (node, peer) = node_and_peer(&self.info);
+        tracing::info_span!("load_stream", peer, node)
     }
 
     /// Reads reports until a response is due, which is only after the first request.

@@ -59,17 +59,13 @@ impl LongWaits {
         }
         let is_due = |deadline: &mut Instant| *deadline <= server.epoch + now;
         if self.snapshot_deadline.take_if(is_due).is_some() {
-            server
-                .log
-                .no_snapshot(stream.info.group(), self.has_resources);
+            server.log.no_snapshot(&stream.info, self.has_resources);
         }
         let Some(subscribed_until) = now.checked_sub(NAME_WAIT) else {
             return;
         };
         while let Some((type_url, names)) = session.take_unknown_names(subscribed_until) {
-            server
-                .log
-                .unknown_names(stream.info.group(), &type_url, &names);
+            server.log.unknown_names(&stream.info, &type_url, &names);
         }
     }
 }

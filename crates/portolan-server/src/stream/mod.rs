@@ -65,8 +65,7 @@ pub(crate) fn spawn(
 ) -> Body {
     let (stream, body) = OpenStream::new(server, place, &call);
     let info = &stream.info;
-    // The span names the client of each event, so a filter that passes any event must pass the span too.
-    let span = tracing::error_span!(
+    let span = tracing::info_span!(
         "xds_stream",
         id = info.id(),
         service = info.service(),

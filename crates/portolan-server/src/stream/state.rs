@@ -165,7 +165,7 @@ impl OpenStream {
         self.reported = true;
         self.server.open_streams.remove(&self.info);
         if reason.is_denial() {
-            self.server.log.denied(self.info.peer(), reason);
+            self.server.log.denied(&self.info, reason);
         }
         let status = reason.status();
         let code = status.code();
