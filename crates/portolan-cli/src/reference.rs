@@ -25,7 +25,8 @@ const SHARED: [(&str, &str); 3] = [
         operate::ACTION_HEADING,
         "These subcommands need the [command routes](http-api.md#commands). Each one shows what it will change, asks, and then \
          waits for the nodes. Exit code: 0 if all nodes have ACKed; 1 if the command is in effect, but nodes NACK or have not \
-         answered in time, or the store failed; 2 after another error; 3 if nothing happened.",
+         answered in time, the store failed, or a node keeps a change after `cancel-rollout`; 2 after another error; \
+         3 if nothing happened.",
     ),
 ];
 
