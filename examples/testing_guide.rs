@@ -142,7 +142,7 @@ fn routes_meet_their_expectations() -> Result<(), BoxError> {
 
 /// This workspace builds reqwest without a default TLS provider. With the guide's setup, you do not need this.
 fn install_tls_provider() {
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    let _ = portolan_harness::ring_provider().install_default();
 }
 
 /// Rustdoc does not compile the test functions on a page, so the page quotes this file.

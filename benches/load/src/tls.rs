@@ -51,7 +51,7 @@ impl Certificates {
         let provider = CryptoProvider {
             cipher_suites: vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256],
             kx_groups: vec![ring::kx_group::X25519],
-            ..ring::default_provider()
+            ..portolan_harness::ring_provider()
         };
         let (mut roots, (own, key)) = (RootCertStore::empty(), issue("client.example")?);
         std::fs::write(directory.path().join("client.pem"), own.pem())?;

@@ -10,7 +10,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -76,7 +76,7 @@ impl Identity {
     #[must_use]
     pub fn for_tonic(&self) -> tonic::transport::Identity {
         // A build of the whole workspace has both providers, and tonic's server then panics unless one is installed.
-        let _ = ring::default_provider().install_default();
+        let _ = ring_provider().install_default();
         tonic::transport::Identity::from_pem(&self.chain, &self.key)
     }
 
@@ -94,7 +94,7 @@ impl Identity {
     /// Accepts TLS connections with this certificate, for HTTP/1.1 and HTTP/2. With an authority, clients need its certificate.
     pub(crate) fn acceptor(&self, clients: Option<&Authority>) -> Result<TlsAcceptor, TestError> {
         let (certificate, key) = self.der();
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(ring_provider());
         let mut verifier = WebPkiClientVerifier::no_client_auth();
         if let Some(authority) = clients {
             let mut roots = RootCertStore::empty();
@@ -112,13 +112,20 @@ impl Identity {
     }
 }
 
+/// The TLS provider for tests. It compiles much faster than AWS-LC.
+#[must_use]
+#[allow(deprecated, reason = "tests need no post-quantum key exchange")]
+pub fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 /// The configuration of a client that trusts these certificates, which are PEM.
 pub fn trusting(certificates: &[&str]) -> Result<Arc<ClientConfig>, TestError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates {
         roots.add(der(certificate))?;
     }
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(ring_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();

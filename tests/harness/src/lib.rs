@@ -29,7 +29,7 @@ mod runner;
 mod wait;
 
 pub use backend::Backend;
-pub use certificates::{Authority, Identity, trusting};
+pub use certificates::{Authority, Identity, ring_provider, trusting};
 pub use client::{Delta, Request, Responses, Sotw, Stream, Transport, connect};
 pub use closed_port::ClosedPort;
 pub use envoy::{Bootstrap, Envoy, EnvoyResources};

@@ -14,7 +14,7 @@ use portolan_server::transport::{Incoming, Tls, TlsFiles};
 use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 use tokio::time::sleep;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 
 use crate::client::bodies;
 use crate::mtls::first;
@@ -251,7 +251,7 @@ fn the_server_uses_the_installed_crypto_provider() {
     files.names().load().unwrap();
     let without_ciphers = CryptoProvider {
         cipher_suites: Vec::new(),
-        ..ring::default_provider()
+        ..portolan_harness::ring_provider()
     };
     without_ciphers.install_default().unwrap();
     let error = files.names().load().unwrap_err();

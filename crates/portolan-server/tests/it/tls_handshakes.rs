@@ -14,7 +14,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion};
 
@@ -65,12 +64,13 @@ impl Server {
         let mut roots = RootCertStore::empty();
         roots.add(self.authority.der()).unwrap();
         let (certificate, key) = self.authority.issue_with(certificate).der();
-        let mut config = ClientConfig::builder_with_provider(ring::default_provider().into())
-            .with_protocol_versions(&[version])
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_client_auth_cert(vec![certificate], key)
-            .unwrap();
+        let mut config =
+            ClientConfig::builder_with_provider(portolan_harness::ring_provider().into())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .with_root_certificates(roots)
+                .with_client_auth_cert(vec![certificate], key)
+                .unwrap();
         config.alpn_protocols = vec![protocol.into()];
         Arc::new(config).into()
     }

@@ -132,7 +132,7 @@ struct Shop {
 impl Shop {
     async fn start() -> Result<Self, BoxError> {
         // This fails if another test was first.
-        let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        let _ = portolan_harness::ring_provider().install_default();
         let mut backends = BTreeMap::new();
         for name in ["catalog-a", "catalog-b", "canary", "orders"] {
             backends.insert(name, backend(name).await);

@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{
     self, ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned,
@@ -65,7 +64,7 @@ pub(crate) fn start_echo(cluster: &'static str) -> io::Result<SocketAddr> {
 
 impl Observer {
     pub(crate) fn new(listener: SocketAddr) -> Result<Self, TestError> {
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(Arc::new(portolan_harness::ring_provider()))
             .with_safe_default_protocol_versions()?;
         let tls = tls
             .dangerous()
@@ -238,7 +237,7 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ring::default_provider()
+        portolan_harness::ring_provider()
             .signature_verification_algorithms
             .supported_schemes()
     }

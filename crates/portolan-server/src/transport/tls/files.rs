@@ -278,7 +278,9 @@ fn provider() -> Arc<CryptoProvider> {
     }
 }
 
+// Not `expect`, because rustls before 0.23.48 does not deprecate it.
 #[cfg(feature = "tls-ring")]
+#[allow(deprecated, reason = "the user has chosen ring")]
 fn provider_of_feature() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
 }

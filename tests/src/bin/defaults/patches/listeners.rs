@@ -11,7 +11,6 @@ use portolan_tests::{Backend, Identity, TestError, ensure, free_address};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
@@ -148,7 +147,7 @@ async fn handshake(
 ) -> Result<(), TestError> {
     let mut roots = RootCertStore::empty();
     roots.add(identity.der().0)?;
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(portolan_harness::ring_provider()))
         .with_protocol_versions(&[version])?
         .with_root_certificates(roots)
         .with_no_client_auth();
