@@ -1,14 +1,22 @@
 //! Runs external code and catches its panics.
 
+use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 
+use portolan_core::Node;
 use portolan_core::internal::catch_panic;
 use portolan_engine::SessionConfig;
 
 use crate::log::Limited;
-use crate::text::cut;
+use crate::text::{MAX_LOGGED, cut};
+
+tokio::task_local! {
+    /// The node of the stream that this task serves. Hooks such as NACK readers do not receive their stream, and a
+    /// `warn` filter disables the span that names it.
+    static NODE: OnceCell<Arc<Node>>;
+}
 
 /// Logs panics. A client may be able to cause one with each request. Clones share the limit for the lines.
 #[derive(Clone, Debug, Default)]
@@ -42,9 +50,21 @@ impl Panics {
     fn log(&self, what: &'static str, panic: &str) {
         let panic = cut(panic, 1024);
         self.0.write(panic, |suppressed| {
-            tracing::error!(panic, suppressed, "{what} panicked")
+            let node = NODE.try_with(|node| node.get().cloned()).ok().flatten();
+            let node = node.as_ref().map(|node| cut(node.id(), MAX_LOGGED));
+            tracing::error!(node, panic, suppressed, "{what} panicked")
         });
     }
+}
+
+/// Wraps a stream's task, so that it can call [`name_node_in_panics`].
+pub(crate) fn node_scope<F: Future>(task: F) -> impl Future<Output = F::Output> {
+    NODE.scope(OnceCell::new(), task)
+}
+
+/// Adds the node to the log lines of this task's later panics.
+pub(crate) fn name_node_in_panics(node: &Arc<Node>) {
+    let _ = NODE.try_with(|cell| cell.set(Arc::clone(node)));
 }
 
 /// Makes the NACK readers of all types log their panics.

@@ -142,7 +142,7 @@ async fn an_admission_check_is_logged_after_10_s_and_continues() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_a_stream_is_logged_once() {
+async fn a_panic_in_a_stream_is_logged_once_with_its_node() {
     let with_check = builder().with_admission(Faulty).start();
     let hash = from_fn(|_, _| -> Result<String, _> { panic!("in the hash") });
     let with_hash = ControlPlane::builder(hash, translate).start();
@@ -151,12 +151,12 @@ async fn a_panic_in_a_stream_is_logged_once() {
             let ended = connect(plane.xds(), "unlucky").await.next().await;
             assert_eq!(ended.unwrap_err().code(), tonic::Code::Internal);
         }
-        assert_eq!(count(&["ERROR", panic]), 1, "{panic}");
+        assert_eq!(count(&["ERROR", panic, "unlucky"]), 1, "{panic}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_warn_filter_passes_a_nack_with_its_node_and_a_panic_but_no_span() {
+async fn a_nack_and_the_panic_of_its_reader_name_the_node_under_a_warn_filter() {
     let clusters = ResourceTypes::well_known()
         .get(CLUSTER)
         .with_nack_reader(|_| panic!("in the reader"));
@@ -170,7 +170,7 @@ async fn a_warn_filter_passes_a_nack_with_its_node_and_a_panic_but_no_span() {
     client.nack(&response, "no");
     sleep(SECOND).await;
     assert_eq!(count(&["WARN", "NACKed", r#"error="no""#, "picky"]), 1);
-    assert_eq!(count(&["ERROR", "in the reader"]), 1);
+    assert_eq!(count(&["ERROR", "in the reader", "picky"]), 1);
     // A `log` logger would print the span of every healthy stream.
     assert_eq!(count(&["span xds_stream"]), 0);
 }

@@ -53,6 +53,7 @@ pub(crate) use self::unacked_at_disconnect::UnackedAtDisconnect;
 pub(crate) use self::unknown_past::RecentStreams;
 use crate::Method;
 use crate::limits::stream_count::Place;
+use crate::panics::node_scope;
 use crate::shared::Shared;
 use crate::wire::Requests;
 
@@ -76,7 +77,7 @@ pub(crate) fn spawn(
     // The task calls the user's node hash, source and settings for a client.
     let panics = stream.server.log.panics.clone();
     let task = panics.contain_future("a stream", serve(stream, call, requests));
-    tokio::spawn(task.instrument(span));
+    tokio::spawn(node_scope(task).instrument(span));
     Body::new(body)
 }
 

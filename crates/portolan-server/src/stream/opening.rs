@@ -10,6 +10,7 @@ use portolan_core::{Node, View};
 use super::state::{Call, OpenStream};
 use crate::limits::admission::decide;
 use crate::limits::start_queue::Start;
+use crate::panics::name_node_in_panics;
 use crate::peer::connection_of;
 use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Inbound, NodeWatch, Requests, parse_node};
@@ -48,6 +49,7 @@ pub(super) async fn open(
     // From here on, observers and the log know the node, even if the stream is denied.
     let known = Arc::new(node.clone().without_raw());
     tracing::Span::current().record("node", cut(known.id(), MAX_LOGGED));
+    name_node_in_panics(&known);
     stream.info.set_node(Arc::clone(&known));
     stream
         .server
