@@ -31,7 +31,7 @@ impl Authority {
         // gRPC's TLS library takes a certificate for self-signed if it has the same subject as its issuer.
         let subject = &mut params.distinguished_name;
         subject.push(DnType::CommonName, "Example authority");
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = Certificate::from_pem(params.self_signed(&key)?.pem());
         let issuer = Issuer::new(params, key);
         Ok(Self {
@@ -54,12 +54,17 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![name];
         params.not_after = (SystemTime::now() + lifetime).into();
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         Ok(Issued {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
             private_key: key.serialize_pem(),
         })
     }
+}
+
+/// rcgen defaults to P-384, which Envoy's default TLS settings reject in a server's certificate.
+fn new_key() -> Result<KeyPair, Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 impl Issued {

@@ -34,11 +34,11 @@ impl Certificates {
         params
             .distinguished_name
             .push(DnType::CommonName, "authority");
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let authority = params.self_signed(&key)?;
         let issuer = Issuer::new(params, key);
         let issue = |name: &str| {
-            let key = KeyPair::generate()?;
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
             let certificate =
                 CertificateParams::new([name.to_owned()])?.signed_by(&key, &issuer)?;
             Ok::<_, Error>((certificate, key))

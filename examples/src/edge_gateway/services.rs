@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use rcgen::generate_simple_self_signed;
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 /// The domain of the gateway.
 pub const DOMAIN: &str = "shop.example";
@@ -76,10 +76,11 @@ impl Gateway {
 
 impl Certificate {
     pub fn new() -> Result<Self, rcgen::Error> {
-        let created = generate_simple_self_signed([DOMAIN.to_owned()])?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let certificate = CertificateParams::new([DOMAIN.to_owned()])?.self_signed(&key)?;
         Ok(Self {
-            chain: created.cert.pem(),
-            key: created.signing_key.serialize_pem(),
+            chain: certificate.pem(),
+            key: key.serialize_pem(),
         })
     }
 }

@@ -240,7 +240,7 @@ fn named(names: &[&str]) -> CertificateParams {
 }
 
 fn key() -> KeyPair {
-    KeyPair::generate().expect("the system has randomness")
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("the system has randomness")
 }
 
 fn der(pem: &str) -> CertificateDer<'static> {

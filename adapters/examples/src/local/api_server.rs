@@ -47,7 +47,7 @@ impl ApiServer {
             directory: TempDir::with_prefix("portolan-kubernetes-")?,
         };
         let (token, file) = (&server.token, |name| server.directory.path().join(name));
-        let key = rcgen::KeyPair::generate()?;
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         fs::write(file("key"), key.serialize_pem() + &key.public_key_pem())?;
         fs::write(
             file("tokens"),

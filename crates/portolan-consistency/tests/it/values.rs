@@ -354,7 +354,7 @@ fn a_typed_policy_replaces_lb_policy() {
 
 /// A certificate that is valid in these years, and its key.
 fn issued(from: i32, until: i32) -> (String, String) {
-    let key = KeyPair::generate().expect("the default algorithm is supported");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("P-256 is supported");
     let mut params =
         CertificateParams::new(vec!["a.example".to_owned()]).expect("the name is ASCII");
     (params.not_before, params.not_after) = (date_time_ymd(from, 1, 1), date_time_ymd(until, 2, 3));
