@@ -1,5 +1,8 @@
 use portolan_core::Node;
 
+/// Earlier Envoys use freed memory when a LEDS update follows a cluster's second assignment.
+const FIRST_ENVOY_WITH_SAFE_LEDS: (u32, u32) = (1, 38);
+
 /// The features of a client: what it can read, and how it subscribes to all resources.
 ///
 /// ```
@@ -23,6 +26,7 @@ pub struct ClientFeatures {
     claims_as_subscriptions: bool,
     awaits_first_response: bool,
     is_envoy: bool,
+    crashes_on_resent_members: bool,
 }
 
 impl Default for ClientFeatures {
@@ -35,6 +39,7 @@ impl Default for ClientFeatures {
             claims_as_subscriptions: false,
             awaits_first_response: true,
             is_envoy: false,
+            crashes_on_resent_members: false,
         }
     }
 }
@@ -60,7 +65,15 @@ impl ClientFeatures {
             claims_as_subscriptions: false,
             awaits_first_response: !is_envoy,
             is_envoy,
+            crashes_on_resent_members: is_envoy
+                && major_and_minor(node.user_agent_version())
+                    .is_some_and(|version| version < FIRST_ENVOY_WITH_SAFE_LEDS),
         }
+    }
+
+    /// Whether re-sending LEDS members after an assignment can crash the client.
+    pub(crate) const fn crashes_on_resent_members(self) -> bool {
+        self.crashes_on_resent_members
     }
 
     /// Whether the client ACKs a secret or an extension configuration that it has just NACKed, if it is sent again.
@@ -194,6 +207,13 @@ impl ClientFeatures {
             TtlPolicy::Always => true,
         }
     }
+}
+
+fn major_and_minor(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.');
+    let major = numbers.next()?.parse().ok()?;
+    let minor = numbers.next()?.parse().ok()?;
+    Some((major, minor))
 }
 
 /// Which clients receive [TTLs](portolan_core::Resource::ttl).

@@ -23,7 +23,7 @@ pub(super) enum Attempt {
 impl Client {
     /// Adds a reply for each collection that a cluster starts to watch when it receives `sent` from `self.types[at]`.
     pub(super) fn resend_members(&mut self, at: usize, sent: &Selection, attempt: Attempt) {
-        if *self.types[at].url() != ENDPOINT || !self.stream.config.resends() {
+        if *self.types[at].url() != ENDPOINT || !self.may_resend_members() {
             return;
         }
         // `may_await_members` covers a client that requests LEDS later.
@@ -59,8 +59,12 @@ impl Client {
     pub(crate) fn may_await_members(&self, at: usize) -> bool {
         let was_answered = |state: &TypeState| state.in_flight.newest().is_some();
         *self.types[at].url() == LOCALITY_ENDPOINT
-            && self.stream.config.resends()
+            && self.may_resend_members()
             && self.state(&ENDPOINT).is_some_and(was_answered)
+    }
+
+    fn may_resend_members(&self) -> bool {
+        self.stream.config.resends() && !self.stream.features.crashes_on_resent_members()
     }
 }
 

@@ -3,4 +3,5 @@
 mod config_sources;
 mod endpoints_after_clusters;
 mod leases;
+mod members;
 mod ttl;
