@@ -45,10 +45,7 @@ impl Encoder<'_> {
         let has_outer_level = is_outermost
             && FILTER_KEYS.contains(&key)
             && message.package_name().starts_with("envoy.extensions.")
-            && object
-                .fields()
-                .iter()
-                .any(|entry| entry.key == "typed_config" || entry.key == "typedConfig")
+            && wraps(object, message)
             && field_named(message, "typed_config").is_none();
         if has_outer_level {
             return Some(format!(
@@ -111,6 +108,15 @@ impl Encoder<'_> {
         };
         format!("{reason}; its fields are {}{more}", names.join(", "))
     }
+}
+
+/// Whether `object` has a `typed_config` that does not name a type other than `message`.
+fn wraps(object: &Node<'_>, message: &MessageDescriptor) -> bool {
+    let Some(config) = object.field("typed_config") else {
+        return false;
+    };
+    let name = config.node.type_name();
+    name.is_none_or(|name| name == message.full_name())
 }
 
 /// The reason for a value without `@type` in the place of an empty `Any`.

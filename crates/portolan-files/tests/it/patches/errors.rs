@@ -97,6 +97,21 @@ fn a_pasted_filter_gets_the_hint_about_its_level_whichever_key_is_first() {
 }
 
 #[test]
+fn the_hint_for_a_pasted_filter_depends_on_its_type() {
+    let manager = "network.http_connection_manager.v3.HttpConnectionManager";
+    for (name, hint) in [
+        (manager, "leave that level out"),
+        ("http.cors.v3.Cors", "http_filters"),
+    ] {
+        let yaml = format!("name: a\ntyped_config: {{ '@type': {EXTENSIONS}.filters.{name} }}");
+        assert_error(
+            build::http_connection_manager("routes").with_yaml(&yaml),
+            &[hint],
+        );
+    }
+}
+
+#[test]
 fn a_misspelled_key_keeps_its_hint_beside_a_stray_typed_config() {
     assert_error(
         build::http_connection_manager("routes").with_yaml("stat_prefx: a\ntyped_config: {}"),
