@@ -24,10 +24,7 @@ impl Need {
                 (37, "vhds: only 'DELTA_GRPC' is supported")
             }
             // A re-send would crash Envoy. Without it, the edited cluster stays warming, and Envoy still replies.
-            "LEDS" if !bootstrap.per_type => (
-                38,
-                "cluster.edited.upstream_rq_200: not within 3s; last: Reply",
-            ),
+            "LEDS" if !bootstrap.per_type => (38, "no stat cluster.edited.upstream_rq_200"),
             "secrets on demand" => (37, "Didn't find a registered implementation"),
             // The request for a missing cluster waits, although Envoy has ACKed the answer.
             "ODCDS" | "ODCDS with claims as subscriptions" if bootstrap.per_type => {
