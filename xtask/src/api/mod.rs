@@ -9,6 +9,7 @@ mod promises;
 mod rustdoc;
 
 use std::fs;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
@@ -89,9 +90,8 @@ fn keeps_promises(workspace: &Workspace, libraries: &[Library]) -> Result<Promis
 fn broken_messages(workspace: &Workspace) -> Result<Vec<String>> {
     let commit = fs::read_to_string(workspace.path(COMMIT)).context(COMMIT)?;
     let (commit, directory) = (commit.trim(), format!("crates/{TYPES}"));
-    let mut git = workspace.command("git");
-    // The comparison documents all messages twice, so skip it if only comments have changed.
-    git.args(["diff", "--no-ext-diff", "--ignore-matching-lines=^ *//"]);
+    // The comparison documents all messages twice, which takes minutes, so skip it if no code has changed.
+    let mut git = diff_of_code(workspace);
     git.args([commit, "--"]);
     git.args([
         format!("{directory}/src"),
@@ -107,6 +107,15 @@ fn broken_messages(workspace: &Workspace) -> Result<Vec<String>> {
     // A new field would break struct literals, so only the reader's schema follows Envoy; see `proto/README.md`.
     let released = Promises::parse([&*released.visible]);
     Ok(released.changed_in(&Promises::parse([&*present.all])))
+}
+
+/// Creates a `git diff` that ignores comments, and the lines in the generator's lists of allowed lints.
+fn diff_of_code(workspace: &Workspace) -> Command {
+    let mut git = workspace.command("git");
+    git.args(["diff", "--no-ext-diff"]);
+    git.arg("--ignore-matching-lines=^ *//");
+    git.arg("--ignore-matching-lines=^ *clippy::[a-z_]+,$");
+    git
 }
 
 fn listing(library: &Library) -> String {
@@ -130,6 +139,27 @@ fn difference<'a>(listed: &'a str, found: &'a str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_field_is_a_change_of_code_but_a_comment_or_a_lint_is_not() {
+        let workspace = Workspace::locate().unwrap();
+        let directory = std::env::temp_dir().join(format!("xtask-api-{}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        let (released, present) = (directory.join("released"), directory.join("present"));
+        fs::write(&released, "first\nlast\n").unwrap();
+        let changes_code = |added: &str| {
+            fs::write(&present, format!("first\n{added}\nlast\n")).unwrap();
+            let mut git = diff_of_code(&workspace);
+            git.arg("--no-index").args([&released, &present]);
+            !git.output().unwrap().stdout.is_empty()
+        };
+
+        assert!(!changes_code("    /// The name."));
+        assert!(!changes_code("        clippy::double_must_use,"));
+        assert!(changes_code("    pub name: String,"));
+        assert!(changes_code("    /// The name.\n    pub name: String,"));
+        fs::remove_dir_all(directory).unwrap();
+    }
 
     #[test]
     fn added_and_removed_lines_are_listed() {
