@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lane: [static, tests, clients, adapter-units]
+        lane: [static, tests, clients]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:

@@ -13,7 +13,6 @@ pub(crate) const CI: &[Lane] = &[
     Lane::new("static", STATIC),
     Lane::new("tests", TESTS),
     Lane::new("clients", CLIENTS),
-    Lane::new("adapter-units", ADAPTER_UNITS),
 ];
 
 /// The gates that run none of our libraries' code.
@@ -33,8 +32,7 @@ const STATIC: &[Gate] = &[
     gate("alerts", "each alert for Prometheus can fire", alerts::run),
     gate("scripts", "linters and type checkers for shell, Python and JavaScript", scripts::run),
     gate("lint", "clippy on every target of the main workspace and of adapters/, warnings denied", lint::run),
-    gate("docs", "rustdoc on the libraries except the generated messages, warnings denied", docs::run),
-    gate("api", "the released API is unchanged, and the listings are current", api::check),
+    gate("api", "the released API is unchanged, the listings are current, and rustdoc has no warning", api::check),
 ];
 
 #[rustfmt::skip]
@@ -56,12 +54,6 @@ const CLIENTS: &[Gate] = &[
     gate("grpc", "grpcio loses no calls while its configuration changes", grpc::python),
 ];
 
-/// This gate shares little of its build with the others, because the adapters need other features of tokio and tracing.
-#[rustfmt::skip]
-const ADAPTER_UNITS: &[Gate] = &[
-    gate("adapter-units", "the tests of both adapters that need no server", adapters::units),
-];
-
 /// The gates that take long, or that need a machine without other load.
 #[rustfmt::skip]
 pub(crate) const NIGHTLY: &[Gate] = &[
@@ -81,13 +73,16 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("old-envoy", "the oldest tested Envoy obeys", interop::old),
     gate("old-test-envoy", "the test-envoy gate with the oldest tested Envoy", test_envoy::old),
     gate("codegen", "generated code is up to date", codegen::check),
+    gate("adapter-units", "the tests of both adapters that need no server", adapters::units),
     gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
     gate("replicas", "replicas of `serve` judge together while etcd or one of them is killed", adapters::replicas),
     gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),
     gate("postgres", "a gateway on PostgreSQL reports each edit, and loses no request in crashes", adapters::postgres),
     gate("all-cases", "the tests of the whole workspace with all random cases", test::all_cases),
     gate("other-lints", "clippy on fuzz/ and tests/clients/rust, warnings denied", lint::other_workspaces),
+    gate("docs", "rustdoc on the libraries except the generated messages, warnings denied", docs::run),
     gate("all-docs", "rustdoc also on the generated messages and the programs, warnings denied", docs::all),
+    gate("api-features", "no released item has moved behind a feature", api::check_features),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("package", "each library builds from its package", package::run),
     gate("install", "the first chapter and `cargo install` work from the last commit and from the packages", first_contact::install),

@@ -14,8 +14,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use self::promises::Promises;
-use self::rustdoc::Library;
 pub(crate) use self::rustdoc::act_as_rustdoc;
+use self::rustdoc::{Features, Library, WITHOUT_FEATURES};
 use crate::metadata::TYPES;
 use crate::workspace::{Workspace, capture};
 
@@ -26,8 +26,8 @@ const COMMIT: &str = "xtask/api/released/commit.txt";
 
 /// Writes the listings, unless the code breaks a released API.
 pub(crate) fn bless(workspace: &Workspace) -> Result<()> {
-    let libraries = rustdoc::libraries(workspace)?;
-    keeps_promises(workspace, &libraries)?;
+    let libraries = rustdoc::libraries(workspace, Features::All)?;
+    keeps_promises(workspace, &libraries, Features::All)?;
     for library in libraries {
         fs::write(workspace.path(&listing(&library)), library.listing)?;
     }
@@ -36,8 +36,8 @@ pub(crate) fn bless(workspace: &Workspace) -> Result<()> {
 
 /// Adds the visible API to the released one.
 pub(crate) fn release(workspace: &Workspace) -> Result<()> {
-    let libraries = rustdoc::libraries(workspace)?;
-    let mut released = keeps_promises(workspace, &libraries)?;
+    let libraries = rustdoc::libraries(workspace, Features::AllAndNone)?;
+    let mut released = keeps_promises(workspace, &libraries, Features::AllAndNone)?;
     released.extend(Promises::parse(
         libraries.iter().map(|library| &*library.visible),
     ));
@@ -46,9 +46,16 @@ pub(crate) fn release(workspace: &Workspace) -> Result<()> {
     Ok(fs::write(workspace.path(COMMIT), commit)?)
 }
 
+/// Gate: also checks the promises of the libraries without their features.
+pub(crate) fn check_features(workspace: &Workspace) -> Result<String> {
+    let libraries = rustdoc::libraries(workspace, Features::AllAndNone)?;
+    let released = keeps_promises(workspace, &libraries, Features::AllAndNone)?;
+    Ok(format!("{} released promises", released.len()))
+}
+
 pub(crate) fn check(workspace: &Workspace) -> Result<String> {
-    let libraries = rustdoc::libraries(workspace)?;
-    let released = keeps_promises(workspace, &libraries)?;
+    let libraries = rustdoc::libraries(workspace, Features::All)?;
+    let released = keeps_promises(workspace, &libraries, Features::All)?;
     let mut stale = Vec::new();
     for library in &libraries {
         let listed = fs::read_to_string(workspace.path(&listing(library))).unwrap_or_default();
@@ -70,10 +77,16 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
     ))
 }
 
-/// Returns the released promises if the libraries keep all of them.
-fn keeps_promises(workspace: &Workspace, libraries: &[Library]) -> Result<Promises> {
+/// Returns the released promises for these features if the libraries keep all of them.
+fn keeps_promises(
+    workspace: &Workspace,
+    libraries: &[Library],
+    features: Features,
+) -> Result<Promises> {
     let released = fs::read_to_string(workspace.path(RELEASED)).context(RELEASED)?;
-    let released = Promises::parse([&*released]);
+    let is_described =
+        |line: &&str| features == Features::AllAndNone || !line.starts_with(WITHOUT_FEATURES);
+    let released = Promises::parse(released.lines().filter(is_described));
     let present = Promises::parse(libraries.iter().map(|library| &*library.all));
     let mut broken = released.broken_in(&present);
     broken.extend(broken_messages(workspace)?);

@@ -14,6 +14,22 @@ use crate::workspace::{Workspace, capture, succeed};
 /// Set if cargo calls this program as its rustdoc.
 const AS_RUSTDOC: &str = "XTASK_AS_RUSTDOC";
 
+/// Rustdoc checks links for JSON as it does for HTML, so one run serves both the API and the documentation.
+const DENY_WARNINGS: &str = "-D warnings";
+/// Without features, the links to optional items are broken.
+const IGNORE_LINTS: &str = "--cap-lints allow";
+
+/// Starts the promise that an item needs no feature.
+pub(super) const WITHOUT_FEATURES: &str = "without features: ";
+
+/// The features with which the libraries are described.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Features {
+    All,
+    /// Also without any. That is slow, because cargo checks most dependencies again.
+    AllAndNone,
+}
+
 /// The API of a library.
 pub(super) struct Library {
     pub(super) name: String,
@@ -43,7 +59,7 @@ pub(crate) fn act_as_rustdoc() -> Option<ExitCode> {
 }
 
 /// Describes all published libraries except the generated messages.
-pub(super) fn libraries(workspace: &Workspace) -> Result<Vec<Library>> {
+pub(super) fn libraries(workspace: &Workspace, features: Features) -> Result<Vec<Library>> {
     let reader = program::binary(workspace, "xtask-api", Profile::Test)?;
     // Both workspaces write into this directory.
     let target = &Metadata::load(workspace)?.target_directory;
@@ -54,11 +70,16 @@ pub(super) fn libraries(workspace: &Workspace) -> Result<Vec<Library>> {
             .libraries()
             .filter(|package| package.name != TYPES)
             .collect();
-        write_json(&mut docs::without_messages(workspace, directory)?)?;
+        let mut doc = docs::without_messages(workspace, directory)?;
+        write_json(&mut doc, DENY_WARNINGS)?;
         let described = packages
             .iter()
             .map(|package| read(&reader, target, package));
         let mut described = described.collect::<Result<Vec<_>>>()?;
+        if features == Features::All {
+            libraries.extend(described);
+            continue;
+        }
 
         // An item that moves behind a feature is removed for the users without that feature.
         let mut doc = workspace.cargo([
@@ -73,7 +94,7 @@ pub(super) fn libraries(workspace: &Workspace) -> Result<Vec<Library>> {
         for package in packages.iter().filter(has_features) {
             doc.args(["--package", &package.name]);
         }
-        write_json(doc.current_dir(workspace.path(directory)))?;
+        write_json(doc.current_dir(workspace.path(directory)), IGNORE_LINTS)?;
         for (package, library) in packages.iter().zip(&mut described) {
             let plain = read(&reader, target, package)?;
             library.visible += &without_features(&plain.visible);
@@ -107,7 +128,7 @@ pub(super) fn messages(workspace: &Workspace, commit: &str) -> Result<(Library, 
         doc.current_dir(workspace.path(directory))
             .arg("--target-dir")
             .arg(target);
-        write_json(&mut doc)?;
+        write_json(&mut doc, IGNORE_LINTS)?;
         let metadata = Metadata::load_in(workspace, directory)?;
         let package = metadata.libraries().find(|package| package.name == TYPES);
         read(&reader, target, package.context(TYPES)?)
@@ -119,10 +140,9 @@ pub(super) fn messages(workspace: &Workspace, commit: &str) -> Result<(Library, 
     ))
 }
 
-fn write_json(doc: &mut Command) -> Result<()> {
-    let flags =
-        "-Z unstable-options --output-format json --document-hidden-items --cap-lints allow";
-    doc.env("RUSTDOCFLAGS", flags);
+fn write_json(doc: &mut Command, lints: &str) -> Result<()> {
+    let flags = "-Z unstable-options --output-format json --document-hidden-items";
+    doc.env("RUSTDOCFLAGS", format!("{flags} {lints}"));
     succeed(doc.env("RUSTDOC", env::current_exe()?).env(AS_RUSTDOC, "1"))
 }
 
@@ -153,6 +173,6 @@ fn without_features(promises: &str) -> String {
     };
     let lines = promises.lines().filter(is_listed);
     lines
-        .map(|line| format!("without features: {}\n", name(line)))
+        .map(|line| format!("{WITHOUT_FEATURES}{}\n", name(line)))
         .collect()
 }
