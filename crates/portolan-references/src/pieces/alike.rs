@@ -136,25 +136,13 @@ impl Pieces<'_> {
     fn affected_by(&self, resource: &Piece, exchanges: &mut BTreeMap<Piece, Exchange>) -> Affected {
         let url = &resource.type_url;
         let mut affected = Affected::default();
-        let mut changed = BTreeSet::new();
         let is_tuned = self.is_rest_changed(resource) && self.is_only_tuned(resource);
         if is_tuned {
             // No member treats its requests differently, but the logs can use other clusters.
             let rest = Stop::Rest(resource.clone());
             affected.below = [OLD, NEW].map(|side| self.references_of(side, &rest));
         }
-        if self.divides(url) && (is_tuned || !self.is_rest_changed(resource)) {
-            let versions = self.divided(resource);
-            let [old, new] = &*versions;
-            for name in old.members.keys().chain(new.members.keys()) {
-                // The rests are comparable, so neither version is pending if one has members.
-                if old.members.get(name) != new.members.get(name) {
-                    changed.insert(resource.with_member(name));
-                }
-            }
-        } else {
-            changed.insert(resource.clone());
-        }
+        let changed = self.changed_beyond_tuning(resource);
         // All requests of these pieces are affected, even if the pieces are unchanged.
         let mut wholly = BTreeSet::new();
         let mut exchanging = &BTreeSet::new();
@@ -200,6 +188,26 @@ impl Pieces<'_> {
         affected
     }
 
+    /// The members of a changed resource that differ. The resource itself if it has no members, or if its other fields differ in
+    /// more than [tuning](Self::is_only_tuned).
+    pub(super) fn changed_beyond_tuning(&self, resource: &Piece) -> BTreeSet<Piece> {
+        let has_comparable_members = self.divides(&resource.type_url)
+            && (!self.is_rest_changed(resource) || self.is_only_tuned(resource));
+        if !has_comparable_members {
+            return [resource.clone()].into();
+        }
+        let versions = self.divided(resource);
+        let [old, new] = &*versions;
+        let mut changed = BTreeSet::new();
+        for name in old.members.keys().chain(new.members.keys()) {
+            // The rests are comparable, so neither version is pending if one has members.
+            if old.members.get(name) != new.members.get(name) {
+                changed.insert(resource.with_member(name));
+            }
+        }
+        changed
+    }
+
     fn affect_wholly(&self, pieces: &BTreeSet<Piece>, affected: &mut Affected) {
         affected.is_anywhere |= pieces.iter().any(|piece| self.chooses(piece));
         for side in [OLD, NEW] {
@@ -210,7 +218,7 @@ impl Pieces<'_> {
     }
 
     /// Whether a listener, without its chains, differs at most in its statistics, logs and buffers.
-    fn is_only_tuned(&self, resource: &Piece) -> bool {
+    pub(super) fn is_only_tuned(&self, resource: &Piece) -> bool {
         let tuning = LISTENER_TUNING.map(|at| at.1);
         let versions = self.divided(resource);
         let [old, new] = versions
@@ -287,7 +295,7 @@ impl Pieces<'_> {
     }
 
     /// The encoded virtual hosts of a piece in both versions.
-    fn hosts(&self, piece: &Piece) -> [Vec<bytes::Bytes>; 2] {
+    pub(super) fn hosts(&self, piece: &Piece) -> [Vec<bytes::Bytes>; 2] {
         match &piece.member {
             None if piece.type_url == VIRTUAL_HOST => [OLD, NEW]
                 .map(|side| Vec::from_iter(self.resource(side, piece).map(Resource::body))),

@@ -54,7 +54,7 @@ impl Pieces<'_> {
     }
 
     /// A reader only returns keys. If it has no others than Envoy's, the body also has the IP addresses and the protocols.
-    fn addresses(&self, resource: &Resource) -> Option<Vec<Socket>> {
+    pub(super) fn addresses(&self, resource: &Resource) -> Option<Vec<Socket>> {
         let url = resource.type_url();
         let body = resource.body();
         let keys = self.references.addresses(url, &body);

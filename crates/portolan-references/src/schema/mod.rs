@@ -12,6 +12,7 @@ mod listener;
 mod matching;
 mod proxies;
 mod route;
+pub(super) mod routing;
 mod services;
 pub(super) mod shifts;
 #[cfg(test)]

@@ -40,13 +40,13 @@ fn inner(holds: &'static Holds) -> Option<&'static Message> {
     }
 }
 
-fn described(name: &str) -> MessageDescriptor {
+pub(super) fn described(name: &str) -> MessageDescriptor {
     let message = POOL.get_message_by_name(name);
     message.unwrap_or_else(|| panic!("{name} is not in the schema"))
 }
 
 /// The field with this number, if it has the same name in the schema.
-fn field_at(message: &MessageDescriptor, name: &str, number: u32) -> FieldDescriptor {
+pub(super) fn field_at(message: &MessageDescriptor, name: &str, number: u32) -> FieldDescriptor {
     let field = message.get_field(number);
     let field = field.unwrap_or_else(|| panic!("{}.{name}", message.full_name()));
     assert_eq!(field.name(), name, "{}", message.full_name());
@@ -69,7 +69,7 @@ fn holds(kind: &Kind, holds: &Holds) -> bool {
     }
 }
 
-fn at_end(message: &MessageDescriptor, way: &[At]) -> Kind {
+pub(super) fn at_end(message: &MessageDescriptor, way: &[At]) -> Kind {
     let mut kind = Kind::Message(message.clone());
     for At(name, number) in way {
         let Kind::Message(message) = kind else {

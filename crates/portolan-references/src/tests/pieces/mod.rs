@@ -1,6 +1,7 @@
 //! Examples of each rule. `conditions.rs` has the rarer cases, and `random.rs` tests the property behind them.
 
 mod conditions;
+mod exposure;
 mod random;
 mod request;
 
