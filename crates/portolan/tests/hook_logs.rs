@@ -297,3 +297,51 @@ mod steering {
         assert_eq!(count(&["ERROR", "a health check panicked"]), 1);
     }
 }
+
+#[cfg(feature = "consistency")]
+#[tokio::test(start_paused = true)]
+async fn a_change_that_freezes_an_assignment_is_logged_although_the_error_stays_the_same() {
+    fn translate(
+        (prefix, has_mistake): &(&'static str, bool),
+        _: &String,
+        out: &mut SnapshotBuilder,
+    ) -> Result<(), BoxError> {
+        let host = build::virtual_host("shop", ["*"], [build::prefix_route(*prefix, "cart")]);
+        out.add(&build::http_listener(
+            "http",
+            "127.0.0.1:80".parse()?,
+            "routes",
+        ))?
+        .add(&build::route_configuration("routes", [host]))?
+        .add(&build::eds_cluster("cart"))?
+        .add(&build::assignment("cart", ["127.0.0.1:8080".parse()?]))?;
+        if *has_mistake {
+            out.add(&build::tcp_listener(
+                "tcp",
+                "127.0.0.1:81".parse()?,
+                "missing",
+            ))?;
+        }
+        Ok(())
+    }
+
+    record_log();
+    let plane = ControlPlane::builder(NodeCluster::default(), translate)
+        .with_checks(portolan::Checks::strict())
+        .start();
+    plane.publisher().serve_group(&"freezing".to_owned());
+    let line = ["WARN", "no longer follow the model", "freezing"];
+    plane.publish(("/cart", false)).await.unwrap();
+    plane.publish(("/cart", true)).await.unwrap_err();
+    assert_eq!(count(&line), 0);
+    for _ in 0..2 {
+        plane.publish(("/basket", true)).await.unwrap_err();
+    }
+    let details = [
+        "resources=1",
+        "the change of the route for",
+        "/cart",
+        "shop",
+    ];
+    assert_eq!(count(&[&line[..], &details].concat()), 1);
+}

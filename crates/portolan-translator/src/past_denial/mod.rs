@@ -2,16 +2,18 @@
 //!
 //! A group that freezes completely sends traffic to backends that have stopped, and keeps certificates that expire. But
 //! a denied snapshot can also reuse the name of a cluster for another backend, and the published routes must not lead
-//! there. So endpoints pass only where the configuration that leads to them is equal in both snapshots.
+//! there. Endpoints therefore pass only if the denied snapshot would also allow the requests that reach them.
 
+mod freeze;
 mod touched;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Name, Reference, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_references::pieces::{Pieces, ReadMode};
+use portolan_references::pieces::{Exposure, Pieces, ReadMode};
 
+use self::freeze::Freeze;
 use crate::deletion_guard::endpoint_loss;
 use crate::endpoint_list::ENDPOINT_LIST;
 use crate::report::difference::Difference;
@@ -23,9 +25,10 @@ use crate::{Names, Proposal, TypeDiff};
 /// The group keeps its last known good configuration, and takes:
 ///
 /// - the new versions of its secrets;
-/// - the new endpoints of a cluster, if the denied snapshot changes neither this cluster nor a virtual host or filter
-///   chain that refers to it, directly or through routes. A move of other routes in its virtual host does not count. A missing or
-///   emptied assignment is not taken.
+/// - the new endpoints of a cluster, unless the denied snapshot changes this cluster, a published route to it, or the settings of
+///   that route's virtual host or filter chain, or puts a direct response, redirect or filter override in front of that route.
+///   A route's name, timeouts and retries do not count, and neither does a route whose path cannot overlap. A missing or emptied
+///   assignment is not taken.
 ///
 /// The result must pass all gates. The loop knows the references that the server's reader finds, but not the clusters that a
 /// route selects by a header.
@@ -37,6 +40,8 @@ pub struct PastDenial {
     /// The assignments and secrets that do not follow the model: those whose change was not taken, and those whose next
     /// change would not be. Assignments that the model deletes together with their cluster do not count.
     pub withheld: Names,
+    /// Which change freezes which of `withheld`, in less than 500 bytes. `None` if there are none.
+    pub(crate) causes: Option<String>,
 }
 
 /// Whether an assignment may pass with fewer endpoints than the published one.
@@ -57,7 +62,7 @@ pub(crate) struct Selection<'a> {
     shrinking: Shrinking,
     /// The new entries by type and name. `None` removes a member of a collection.
     taken: BTreeMap<TypeUrl, BTreeMap<Name, Option<Resource>>>,
-    withheld: BTreeSet<(TypeUrl, Name)>,
+    withheld: BTreeMap<(TypeUrl, Name), Freeze>,
 }
 
 impl<'a> Selection<'a> {
@@ -73,7 +78,7 @@ impl<'a> Selection<'a> {
             change: Pieces::in_mode(denied.previous()?, denied.next(), references),
             shrinking,
             taken: BTreeMap::new(),
-            withheld: BTreeSet::new(),
+            withheld: BTreeMap::new(),
         };
         let changed = |url: &TypeUrl| denied.differences().iter().find(|d| d.type_url == *url);
         if let Some(secrets) = changed(&SECRET) {
@@ -102,21 +107,30 @@ impl<'a> Selection<'a> {
         let taken = self.taken.get_mut(type_url);
         let was_taken = taken.is_some_and(|taken| taken.remove(name).is_some());
         if was_taken {
-            self.withheld.insert((type_url.clone(), name.clone()));
+            self.freeze(type_url, name, Freeze::Denied);
         }
         was_taken
     }
 
     pub(crate) fn withhold_all(&mut self) {
         for (type_url, taken) in std::mem::take(&mut self.taken) {
-            let names = taken.into_keys().map(|name| (type_url.clone(), name));
-            self.withheld.extend(names);
+            for name in taken.keys() {
+                self.freeze(&type_url, name, Freeze::Denied);
+            }
         }
     }
 
-    pub(crate) fn withheld(&self, limit: usize) -> Names {
-        let names: BTreeSet<_> = self.withheld.iter().map(|(_, name)| name).collect();
-        Names::of(names.len(), names.into_iter().take(limit))
+    /// The report on this selection, with at most `limit` withheld names. `diff` is its difference from the published snapshot.
+    pub(crate) fn report(&self, diff: Vec<TypeDiff>, limit: usize) -> PastDenial {
+        let mut by_name = BTreeMap::new();
+        for ((_, name), cause) in &self.withheld {
+            by_name.entry(name).or_insert(cause);
+        }
+        PastDenial {
+            diff,
+            withheld: Names::of(by_name.len(), by_name.keys().copied().take(limit)),
+            causes: freeze::summary(by_name.into_iter()),
+        }
     }
 
     /// The published snapshot with the selected changes.
@@ -170,19 +184,17 @@ impl<'a> Selection<'a> {
     }
 
     /// Includes unchanged assignments, because an operator must know that they are frozen before they replace backends.
-    fn withhold_blocked(&mut self, blocked: &BTreeSet<Name>) {
+    fn withhold_blocked(&mut self, blocked: &BTreeMap<Name, Exposure>) {
         let sides = [self.previous, self.next];
-        let is_in_both = |name: &&Name| {
-            sides
-                .iter()
-                .all(|side| side.lookup(&ENDPOINT, name).present().is_some())
-        };
-        let frozen = blocked.iter().filter(is_in_both);
-        self.withheld
-            .extend(frozen.map(|name| (ENDPOINT, name.clone())));
+        for (name, change) in blocked {
+            let exists_in = |side: &&Snapshot| side.lookup(&ENDPOINT, name).present().is_some();
+            if sides.iter().all(exists_in) {
+                self.freeze(&ENDPOINT, name, Freeze::Change(change.clone()));
+            }
+        }
     }
 
-    fn add_assignments(&mut self, assignments: &Difference, blocked: &BTreeSet<Name>) {
+    fn add_assignments(&mut self, assignments: &Difference, blocked: &BTreeMap<Name, Exposure>) {
         let Some((published, _)) = &assignments.before else {
             return;
         };
@@ -190,19 +202,25 @@ impl<'a> Selection<'a> {
             let before = published.get(assignment.name());
             let has = |assignment| endpoint_loss::count(assignment);
             let shrinks = before.is_some_and(|before| has(assignment) < has(before));
-            let waits = blocked.contains(assignment.name())
-                || self.is_empty_assignment(assignment)
-                || (shrinks && self.shrinking == Shrinking::Waits);
-            if !waits {
+            let cause = if let Some(change) = blocked.get(assignment.name()) {
+                Freeze::Change(change.clone())
+            } else if self.is_empty_assignment(assignment) {
+                Freeze::Emptied
+            } else if shrinks && self.shrinking == Shrinking::Waits {
+                Freeze::Shrunk
+            } else {
                 self.take(assignment);
-            } else if before.is_some() {
-                self.withheld.insert((ENDPOINT, assignment.name().clone()));
+                continue;
+            };
+            if before.is_some() {
+                self.freeze(&ENDPOINT, assignment.name(), cause);
             }
         }
-        let missing = assignments.lost().into_iter();
-        let missing = missing.filter(|name| !blocked.contains(*name));
-        self.withheld
-            .extend(missing.map(|name| (ENDPOINT, name.clone())));
+        for name in assignments.lost() {
+            if !blocked.contains_key(name) {
+                self.freeze(&ENDPOINT, name, Freeze::Removed);
+            }
+        }
     }
 
     /// Whether an assignment of the denied snapshot has no endpoints, neither itself nor in a collection (LEDS).
@@ -217,28 +235,26 @@ impl<'a> Selection<'a> {
     }
 
     /// Adds the changes of the collections (LEDS) that only unblocked assignments use.
-    fn add_collections(&mut self, blocked: &BTreeSet<Name>) {
+    fn add_collections(&mut self, blocked: &BTreeMap<Name, Exposure>) {
         let (previous, next) = (self.previous, self.next);
-        let mut open = BTreeSet::new();
-        let mut closed = BTreeSet::new();
+        // Each collection with the change that blocks one of its assignments, if there is one.
+        let mut collections = BTreeMap::new();
         let key = |to: Reference| (to.target().clone(), to.name().clone());
         for assignment in next.set(&ENDPOINT).into_iter().flat_map(ResourceSet::iter) {
             let name = assignment.name();
-            if !blocked.contains(name) && !self.withheld.contains(&(ENDPOINT, name.clone())) {
-                open.extend(self.collections_of(assignment).map(key));
+            let is_withheld = self.withheld.contains_key(&(ENDPOINT, name.clone()));
+            if !blocked.contains_key(name) && !is_withheld {
+                collections.extend(self.collections_of(assignment).map(|to| (key(to), None)));
             }
         }
-        for name in blocked {
+        for (name, change) in blocked {
             let sides = [previous, next].map(|side| side.lookup(&ENDPOINT, name).present());
-            closed.extend(
-                sides
-                    .into_iter()
-                    .flatten()
-                    .flat_map(|resource| self.collections_of(resource))
-                    .map(key),
-            );
+            for assignment in sides.into_iter().flatten() {
+                let used = self.collections_of(assignment);
+                collections.extend(used.map(|to| (key(to), Some(change))));
+            }
         }
-        for (url, name) in open.union(&closed) {
+        for ((url, name), change) in &collections {
             let (Some(before), Some(after)) = (previous.set(url), next.set(url)) else {
                 continue;
             };
@@ -249,17 +265,17 @@ impl<'a> Selection<'a> {
             if new.is_empty() && removed.is_empty() {
                 continue;
             }
-            let least = match self.shrinking {
-                Shrinking::Passes => 1,
-                Shrinking::Waits => size(before, name).max(1),
-            };
-            let collection = (url.clone(), name.clone());
-            if closed.contains(&collection) || size(after, name) < least {
-                self.withheld.insert(collection);
-                continue;
+            let remaining = size(after, name);
+            if let Some(change) = *change {
+                self.freeze(url, name, Freeze::Change(change.clone()));
+            } else if remaining == 0 {
+                self.freeze(url, name, Freeze::Emptied);
+            } else if self.shrinking == Shrinking::Waits && remaining < size(before, name) {
+                self.freeze(url, name, Freeze::Shrunk);
+            } else {
+                new.into_iter().for_each(|member| self.take(member));
+                self.taken.entry(url.clone()).or_default().extend(removed);
             }
-            new.into_iter().for_each(|member| self.take(member));
-            self.taken.entry(url.clone()).or_default().extend(removed);
         }
     }
 
@@ -274,11 +290,16 @@ impl<'a> Selection<'a> {
     fn take(&mut self, resource: &Resource) {
         let (url, name) = (resource.type_url().clone(), resource.name().clone());
         if malformed::is_malformed(resource) {
-            self.withheld.insert((url, name));
+            self.freeze(&url, &name, Freeze::Denied);
             return;
         }
         let taken = self.taken.entry(url).or_default();
         taken.insert(name, Some(resource.clone()));
+    }
+
+    fn freeze(&mut self, type_url: &TypeUrl, name: &Name, cause: Freeze) {
+        self.withheld
+            .insert((type_url.clone(), name.clone()), cause);
     }
 }
 

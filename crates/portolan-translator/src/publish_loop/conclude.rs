@@ -10,6 +10,7 @@ use super::Running;
 use super::jobs::{End, Ended};
 use crate::schedule::{Ending, Forgotten, Job, Publication};
 use crate::stages::{Judgement, StagesResult};
+use crate::status::Frozen;
 use crate::{NoSuchGroup, Outcome, PublishReport, Stage, StageTimes, Withheld};
 
 impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
@@ -169,11 +170,15 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             || catch_panic(|| writer.group_name(group)).unwrap_or_else(|_| group_name(group));
         let has_snapshot = || catch_panic(|| writer.get(group).is_some()) == Ok(true);
         self.log.report(now, report, name, has_snapshot);
+        let frozen = Frozen::of(report, || catch_panic(|| writer.get(group)).ok().flatten());
+        self.log.frozen(now, report, &frozen, name);
         let consistency = &self.parts.stages.consistency;
         consistency.log_advisories(group, report, now, name);
         #[cfg(feature = "metrics")]
         crate::status::metrics::count(&report.outcome);
-        self.parts.board.reported(group, report, || name().into());
+        self.parts
+            .board
+            .reported(group, report, &frozen, || name().into());
         self.parts.reports.insert(group, Arc::clone(report));
         for observer in &self.parts.observers {
             if let Err(message) = catch_panic(|| observer.reported(group, report)) {

@@ -2,6 +2,7 @@ use std::time::Duration;
 
 use portolan_core::LogLimit;
 
+use crate::status::Frozen;
 use crate::{Outcome, PublishReport, StageTimes, consistency};
 
 /// Logs the reports. A change can affect thousands of groups, so the number of lines is limited.
@@ -9,6 +10,7 @@ use crate::{Outcome, PublishReport, StageTimes, consistency};
 pub(super) struct ReportLog {
     published: LogLimit,
     failed: LogLimit,
+    frozen: LogLimit,
     ended: LogLimit,
     repaired: LogLimit,
     failed_parts: LogLimit,
@@ -87,6 +89,28 @@ impl ReportLog {
             }
             Outcome::NoSuchGroup => self.ended(now, revision, group),
             _ => self.not_published(now, report, group, has_snapshot),
+        }
+    }
+
+    /// This line has its own limit, because a later change can freeze an assignment while the error stays the same.
+    pub(super) fn frozen(
+        &mut self,
+        now: Duration,
+        report: &PublishReport,
+        frozen: &Frozen,
+        name: impl Fn() -> String,
+    ) {
+        if frozen.count > 0
+            && let Some(suppressed) = self.frozen.next_line_for(&frozen.cause, now)
+        {
+            tracing::warn!(
+                group = LogLimit::cut(name()),
+                revision = report.revision.get(),
+                resources = frozen.count,
+                cause = LogLimit::cut(&frozen.cause),
+                suppressed,
+                "endpoints or secrets no longer follow the model"
+            );
         }
     }
 

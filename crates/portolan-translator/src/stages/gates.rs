@@ -167,7 +167,6 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         if denied.mixed.is_none() {
             selection.withhold_all();
         }
-        let withheld = selection.withheld(self.reported_names);
-        denied.past = Some(PastDenial { diff, withheld });
+        denied.past = Some(selection.report(diff, self.reported_names));
     }
 }

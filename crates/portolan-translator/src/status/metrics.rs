@@ -10,6 +10,7 @@ use crate::{Cause, Outcome, Problem};
 
 const TRANSLATIONS: &str = "portolan_translations_total";
 const STUCK_GROUPS: &str = "portolan_stuck_groups";
+const FROZEN: &str = "portolan_frozen_resources";
 const AGE: &str = "portolan_unpublished_change_age_seconds";
 const SOURCE_LAG: &str = "portolan_source_lag_seconds";
 const SOURCE_PROBLEM: &str = "portolan_source_problem";
@@ -32,6 +33,10 @@ pub(crate) fn register() {
     describe_gauge!(
         STUCK_GROUPS,
         "Groups that lack a change of the model, by cause"
+    );
+    describe_gauge!(
+        FROZEN,
+        "Assignments and secrets that no longer follow the model, summed over all groups"
     );
     describe_gauge!(
         AGE,
@@ -71,6 +76,8 @@ pub(crate) fn record_groups(problems: &[Problem], waiting: Duration) {
         let groups = problems.iter().filter(|problem| problem.cause == cause);
         gauge!(STUCK_GROUPS, "cause" => cause.name()).set(groups.count() as f64);
     }
+    let frozen: usize = problems.iter().map(|problem| problem.frozen).sum();
+    gauge!(FROZEN).set(frozen as f64);
     gauge!(AGE).set(
         problems
             .iter()

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "consistency")]
 mod advisories;
+mod frozen;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
 mod problem;
@@ -14,6 +15,7 @@ use std::sync::{Arc, Mutex, Weak};
 use portolan_core::internal::lock;
 use portolan_core::{GroupKey, Name, TypeUrl};
 
+pub(crate) use self::frozen::Frozen;
 #[cfg(feature = "consistency")]
 pub(crate) use self::problem::first_reasons;
 pub use self::problem::{Cause, Problem};
@@ -155,11 +157,17 @@ impl<G: GroupKey> Board<G> {
     }
 
     /// Records the result of a translation. `name` returns the name of the group.
-    pub(crate) fn reported(&self, group: &G, report: &PublishReport, name: impl Fn() -> Arc<str>) {
+    pub(crate) fn reported(
+        &self,
+        group: &G,
+        report: &PublishReport,
+        frozen: &Frozen,
+        name: impl Fn() -> Arc<str>,
+    ) {
         #[cfg(feature = "consistency")]
         self.advisories.reported(group, report, &name);
         // The messages of errors are user code, so they are read before the lock is taken.
-        let mut problem = Problem::of(report, &name);
+        let mut problem = Problem::of(report, frozen, &name);
         let findings = consistency::unless_clean(&report.findings);
         let name = (problem.is_some() || findings.is_some()).then(name);
         let mut groups = lock(&self.groups);

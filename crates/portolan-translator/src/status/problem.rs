@@ -6,14 +6,16 @@ use portolan_core::LogLimit;
 use portolan_core::internal::text::cut_middle;
 use tokio::time::Instant;
 
-/// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
-const MAX_REASONS: usize = 3;
-const MAX_REASONS_LEN: usize = 990;
+use super::Frozen;
 use crate::report::error_text::with_causes;
 use crate::{
     DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
     PublishReport, consistency,
 };
+
+/// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
+const MAX_REASONS: usize = 3;
+const MAX_REASONS_LEN: usize = 990;
 
 /// A reason why changes of the model do not reach a group, or do not reach the loop.
 #[derive(Clone, Debug)]
@@ -23,7 +25,8 @@ pub struct Problem {
     pub cause: Cause,
     /// The name of the group, or the name of the model source if the cause [is in one](Cause::is_in_source).
     pub name: Arc<str>,
-    /// The newest error, with at most 1,024 characters.
+    /// The newest error, with at most 1,024 characters. If a denial [withholds](Self::withheld) assignments or secrets, the text
+    /// ends with the changes that freeze them.
     pub reason: Arc<str>,
     /// The time of the oldest change that the group lacks, or the time when the model source last confirmed the model.
     pub since: SystemTime,
@@ -35,6 +38,12 @@ pub struct Problem {
     /// The only groups that an invalid model source holds back as a whole. `None` for all groups, and for other causes.
     #[doc(hidden)]
     pub groups: Option<Arc<[String]>>,
+    /// The number of the group's assignments and secrets that do not follow the model.
+    #[cfg_attr(
+        not(feature = "metrics"),
+        expect(dead_code, reason = "only a metric has this number")
+    )]
+    pub(super) frozen: usize,
     /// `since` on the monotonic clock.
     began: Instant,
 }
@@ -95,12 +104,17 @@ impl Problem {
             deletion: None,
             withheld: None,
             groups: None,
+            frozen: 0,
             began: now.checked_sub(age).unwrap_or(now),
         }
     }
 
     /// The problem in a report; `None` if the group has the whole model.
-    pub(super) fn of(report: &PublishReport, name: impl FnOnce() -> Arc<str>) -> Option<Self> {
+    pub(super) fn of(
+        report: &PublishReport,
+        frozen: &Frozen,
+        name: impl FnOnce() -> Arc<str>,
+    ) -> Option<Self> {
         let (cause, mut reason) = match &report.outcome {
             Outcome::Published { .. } | Outcome::Unchanged { .. } | Outcome::Valid => {
                 first_of(Cause::PartFailed, &report.failed_parts)
@@ -118,8 +132,13 @@ impl Problem {
         if cause == Cause::PartFailed && report.function_failed {
             reason.push_str("; the group gets no new private key while its own function fails");
         }
+        if report.past_denial.is_some() && frozen.count > 0 {
+            let error = cut_middle(&reason, MAX_REASONS_LEN - frozen.cause.len());
+            reason = format!("{error}; {}", frozen.cause);
+        }
         Some(Self {
             deletion: report.deletion,
+            frozen: frozen.count,
             withheld: match cause {
                 Cause::PartFailed => Some(report.frozen.clone()),
                 _ => (report.past_denial.as_ref()).map(|past| past.withheld.clone()),

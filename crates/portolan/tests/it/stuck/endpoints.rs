@@ -14,6 +14,7 @@ use portolan::types::envoy::config::endpoint::v3::{
     ClusterLoadAssignment, LedsClusterLocalityConfig, LocalityLbEndpoints,
 };
 use portolan::types::envoy::config::listener::v3::Listener;
+use portolan::types::envoy::config::route::v3::Route;
 use portolan::types::Any;
 use portolan::types::envoy::config::core::v3::{ExtensionConfigSource, TypedExtensionConfig};
 use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::HttpFilter;
@@ -96,12 +97,12 @@ async fn endpoints_wait_if_the_denied_model_changes_their_cluster_or_a_part_that
         ("a cluster", base(NEW).with(&other_cluster), &["s1"]),
         ("a changed virtual host", with_host(0, Some(host("renamed", "s0"))), &["s0"]),
         ("a removed virtual host", with_host(1, None), &["s1"]),
-        ("a new virtual host", added, &["s1"]),
-        ("a route to another cluster", with_host(0, Some(host("s0", "s1"))), &["s0", "s1"]),
+        ("a new virtual host", added, &[]),
+        ("a route to another cluster", with_host(0, Some(host("s0", "s1"))), &["s0"]),
         ("a filter chain", base(NEW).with(&tcp(&["s2"])), &["s3"]),
         ("a removed listener", base(NEW).without(&LISTENER, "tcp"), &["s2", "s3"]),
         ("the virtual host of an aggregate", with_host(2, None), &["s4"]),
-        ("an aggregate", base(NEW).with(&build::aggregate_cluster("all", ["s0"])), &["s0", "s4"]),
+        ("an aggregate", base(NEW).with(&build::aggregate_cluster("all", ["s0"])), &["s4"]),
     ];
     for (change, model, waiting) in table {
         let plane = start(strict(), base(OLD)).await;
@@ -162,7 +163,7 @@ async fn endpoints_wait_if_the_denied_model_changes_a_filter_or_a_match_on_the_w
         ("a filter in front of RDS", base(NEW).with(&ingress(vec![protected])), &["s0", "s1"]),
         ("a filter from ECDS", base(NEW).with(&login(vec![("p", build::rbac_policy([]))])), &["s0", "s1"]),
         ("the route configuration itself", base(NEW).with(&routes().with_request_header("a", "b")), &["s0", "s1"]),
-        ("a domain beside a wildcard", base(NEW).with_hosts([host("s0", "s0"), any(), host("new", "other")]), &["s1"]),
+        ("a domain beside a wildcard", base(NEW).with_hosts([host("s0", "s0"), any(), host("new", "other")]), &[]),
         ("a more specific filter chain", base(NEW).with(&ingress(vec![chain(), specific])), &["s0", "s1"]),
     ];
     for (change, model, waiting) in table {
@@ -170,6 +171,25 @@ async fn endpoints_wait_if_the_denied_model_changes_a_filter_or_a_match_on_the_w
         denied(&plane, model.with_missing_routes()).await;
         assert_eq!(on_port(&plane, OLD), waiting, "{change}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_route_without_a_service_freezes_no_other_service_of_its_host() {
+    let model = |port, first: &[Route]| {
+        let published = [("/api", "s0"), ("/cart", "s1"), ("/", "s2")];
+        let published = published.map(|(prefix, cluster)| build::prefix_route(prefix, cluster));
+        let routes = [first, &published].concat();
+        Model::services(3, port).with_hosts([build::virtual_host("all", ["*"], routes)])
+    };
+    let plane = start(strict(), model(OLD, &[])).await;
+    let early = build::prefix_route("/blog", "blog");
+    denied(&plane, model(NEW, std::slice::from_ref(&early))).await;
+    assert_eq!(on_port(&plane, NEW), ["s0", "s1", "s2"]);
+
+    let block = build::direct_response("/api/admin", 403, "");
+    denied(&plane, model(NEW + 1, &[early, block])).await;
+    assert_eq!(on_port(&plane, NEW), ["s0", "s2"]);
+    assert_eq!(on_port(&plane, NEW + 1), ["s1"]);
 }
 
 #[tokio::test(start_paused = true)]

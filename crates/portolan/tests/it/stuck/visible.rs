@@ -9,7 +9,7 @@ use axum::Router;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use portolan::consistency::Checks;
 use portolan::core::Resource;
-use portolan::core::well_known::CLUSTER;
+use portolan::core::well_known::{CLUSTER, ENDPOINT};
 use portolan::prelude::*;
 use portolan::steering::{Steering, Until};
 use portolan::translator::{Follower, MassDeletionGuard, SourceState};
@@ -19,11 +19,12 @@ use tokio::task::yield_now;
 use tokio::time::advance;
 
 use super::bed::{
-    ByName, Content, Database, Fault, Model, Plane, builder, denied, edge, get, start,
+    ByName, Content, Database, Fault, Model, Plane, builder, denied, edge, get, host, start,
 };
 use crate::failing_store::FailingStore;
 
 const AGE: &str = "portolan_unpublished_change_age_seconds";
+const FROZEN: &str = "portolan_frozen_resources";
 
 fn good() -> Model {
     Model::services(12, 1000)
@@ -160,6 +161,37 @@ async fn each_failure_of_a_translation_is_shown_until_its_repair() {
         watched.plane.publish(good()).await.unwrap();
         watched.expect_no_problem(&series).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn frozen_assignments_are_counted_and_shown_with_the_change_that_froze_them() {
+    let mut hosts = Vec::from_iter((0..12).map(|n| host(&format!("s{n}"), &format!("s{n}"))));
+    hosts[3].routes[0] = build::prefix_route("/", "missing");
+    let rerouted = good().with_hosts(hosts);
+    let route = r#"; the change of the route for "/" of virtual host "s3" of RouteConfiguration "routes" freezes "s3""#;
+    let emptied = (0..4).fold(rerouted.clone(), |model, n| {
+        model.with_endpoints(&format!("s{}", n + 4), [])
+    });
+    let both =
+        format!(r#"{route}; the removal of all endpoints freezes "s4", "s5", "s6" and 1 more"#);
+    let three = format!("{both}; other changes freeze 1 more");
+    let torn = Resource::builder(ENDPOINT, "s9", &b"\x12\x02\x12\x00\x0a"[..]);
+    #[rustfmt::skip]
+    let table = [
+        (good().with_missing_routes(), "inconsistent", "no-such-routes", 0.0),
+        (rerouted, "inconsistent", route, 1.0),
+        (emptied.clone(), "inconsistent", &both, 5.0),
+        (emptied.with_encoded(torn), "malformed", &three, 6.0),
+        (Model::faulty(Fault::Error), "translator_failed", "no such backend", 12.0),
+    ];
+    watched!(watched);
+    for (model, cause, reason, count) in table {
+        denied(&watched.plane, model).await;
+        let problem = watched.problem(cause, reason, &stuck_groups(cause)).await;
+        assert_eq!(watched.metric(FROZEN), count, "{problem}");
+    }
+    watched.plane.publish(good()).await.unwrap();
+    watched.expect_no_problem(FROZEN).await;
 }
 
 #[tokio::test(start_paused = true)]
