@@ -85,6 +85,12 @@ impl<M, G: GroupKey> LastAccepted<M, G> {
         self.denied.values().any(|other| *other == denial)
     }
 
+    /// The groups with a snapshot that have this denial.
+    pub(crate) fn groups_with(&self, denial: Denial) -> Vec<G> {
+        let groups = self.denied.iter().filter(|(_, other)| **other == denial);
+        groups.map(|(group, _)| group.clone()).collect()
+    }
+
     /// Whether the group would start from the same model again if the loop forgot it.
     pub(crate) fn can_rebuild(&self, group: &G) -> bool {
         self.started_from_kept.contains(group)

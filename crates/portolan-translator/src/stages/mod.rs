@@ -3,6 +3,7 @@
 mod gates;
 pub(crate) mod malformed;
 mod new_group;
+mod outdated_start;
 mod parts;
 
 use std::sync::{Arc, Mutex, MutexGuard};

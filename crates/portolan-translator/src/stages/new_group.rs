@@ -4,13 +4,14 @@ use portolan_core::internal::{catch_panic, lock};
 use portolan_core::well_known::LISTENER;
 use portolan_core::{GroupKey, Snapshot};
 
+use super::outdated_start::{has_abandoned_endpoints, has_revoked_secret};
 use super::{Base, Judgement, Purpose, Stages, StagesResult, TranslationProgress};
 use crate::last_accepted::Denial;
 use crate::schedule::{Assignment, DeletionGuard};
 
 impl<M, G: GroupKey, D> Stages<M, G, D> {
     /// Judges `newest` as if the group had already published the kept model. Returns `None` unless the group then gets the same denial
-    /// as an existing group.
+    /// as an existing group, and a snapshot that is not [outdated](super::outdated_start).
     pub(super) fn start_from_kept(
         &self,
         group: &G,
@@ -57,8 +58,20 @@ impl<M, G: GroupKey, D> Stages<M, G, D> {
         if is_by_custom_gate && self.passes_alone(group, assignment, newest) {
             return None;
         }
+        let is_deletion = denied.deletion().is_some();
         // One publication has both the configuration and the endpoints that pass, so the node never sees the replaced endpoints.
-        denied.mixed.get_or_insert(first);
+        let start = denied.mixed.get_or_insert(first);
+        let peers = || {
+            let groups = lock(last_accepted).groups_with(denial);
+            groups.into_iter().filter_map(|peer| self.writer.get(&peer))
+        };
+        // Without the kept model, the group would receive a deletion, which is worse. After any other denial it receives nothing.
+        if !is_deletion
+            && (has_revoked_secret(start, newest, self.references.get())
+                || has_abandoned_endpoints(start, newest, peers))
+        {
+            return None;
+        }
         denied.started_from = Some(kept);
         Some(result)
     }
