@@ -102,7 +102,11 @@ pub(super) fn host(name: &str, cluster: &str) -> VirtualHost {
     build::virtual_host(name, [name], [build::prefix_route("/", cluster)])
 }
 
-fn translate(model: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+pub(super) fn translate(
+    model: &Model,
+    _: &String,
+    out: &mut SnapshotBuilder,
+) -> Result<(), BoxError> {
     match &model.fault {
         None => {}
         Some(Fault::Error) => return Err("no such backend".into()),

@@ -14,4 +14,7 @@ mod confirm;
 mod endpoints;
 #[cfg(feature = "explain")]
 mod expectations;
+mod new_groups;
+#[cfg(feature = "explain")]
+mod restrictions;
 mod visible;
