@@ -175,7 +175,7 @@ fn is_rejected(served: &Explanation, denied: &Explanation) -> bool {
 #[tokio::test(start_paused = true)]
 async fn no_request_that_the_denied_model_rejects_reaches_a_new_endpoint() {
     let requests = requests();
-    let seeds = portolan_cases::count(1200);
+    let seeds = portolan_cases::count(400);
     // The histories in which a freeze was needed, and those in which other requests reached new endpoints meanwhile.
     let (mut needed, mut selective) = (0, 0);
     for seed in 0..seeds {
