@@ -22,6 +22,7 @@ pub(crate) mod grpc_fields;
 mod location;
 mod mark;
 mod messages;
+mod nested;
 pub(crate) mod no_effect;
 mod plan;
 mod re2;

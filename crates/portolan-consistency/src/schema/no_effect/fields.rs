@@ -17,7 +17,6 @@ macro_rules! messages {
 }
 
 messages! {
-    any "google.protobuf.Any" { URL "type_url" 1, VALUE "value" 2 }
     entry "envoy.config.route.v3.Route.TypedPerFilterConfigEntry" { KEY "key" 1, VALUE "value" 2 }
     extension "envoy.config.core.v3.TypedExtensionConfig" { NAME "name" 1, CONFIG "typed_config" 2 }
     discovery "envoy.config.core.v3.ExtensionConfigSource" { TYPE_URLS "type_urls" 4 }

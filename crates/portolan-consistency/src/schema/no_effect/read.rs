@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use portolan_core::Name;
-use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::internal::text::cut_chars;
 use portolan_resources::reflect::convert_typed_structs;
 
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
 use super::fields::{
-    action, any, api_listener, assignment, common_tls, discovered_delegate, discovery, entry,
+    action, api_listener, assignment, common_tls, discovered_delegate, discovery, entry,
     envoy_grpc, extension, host, http_filter, jwt_override, jwt_rule, listener, manager,
     network_filter, permission, principal, rbac_override, rds, route, route_match, routes,
     server_tls, split, tcp_proxy, weighted, wrapper,
@@ -22,12 +21,12 @@ use super::summary::{Condition, Manager, Override, RouteSource, Setting, Summary
 use super::targets::Targets;
 use super::{alone, route_settings};
 use crate::audience::is_server_name;
-use crate::schema::location::{Location, Step};
-use crate::schema::messages::{message_named, message_of};
-use crate::schema::plan::{Holds, Message};
+use crate::schema::location::Location;
+use crate::schema::messages::message_named;
+use crate::schema::nested::for_each_nested;
+use crate::schema::plan::Message;
 use crate::schema::structure::{Body, Field};
 use crate::schema::walk::MAX_DEPTH;
-use crate::schema::wire;
 
 /// The messages whose `TypedExtensionConfig`s are HTTP filters.
 const FILTER_HOLDERS: [&str; 4] = [
@@ -86,48 +85,11 @@ impl<'a> Reader<'a> {
         for (field, fault) in route_settings::faults(plan.name, body, location) {
             self.add(location, &field, Condition::NeverInEnvoy(fault));
         }
-        self.fields(plan, body, location);
+        for_each_nested(plan, body, location, |plan, body, location| {
+            self.message(plan, body, location);
+        });
         self.manager = outer_manager;
         self.host = outer_host;
-    }
-
-    fn fields(&mut self, plan: &'static Message, body: Body<'a>, location: &Location<'_>) {
-        let mut previous = None;
-        let mut position = 0;
-        for (number, value) in protobuf::fields(body.as_bytes()).map_while(Result::ok) {
-            let (Some(at), Value::Bytes(bytes)) = (plan.find(number, previous.unwrap_or(0)), value)
-            else {
-                continue;
-            };
-            position = if previous == Some(at) {
-                position + 1
-            } else {
-                0
-            };
-            previous = Some(at);
-            let field = &plan.fields[at];
-            let inner = if plan.entry {
-                location.at_part(field.name)
-            } else if let Some(map) = field.entry() {
-                let key = wire::key(map, bytes).unwrap_or(Value::Bytes(b"?"));
-                location.at(plan, field.name, Step::Entry(field.name, key))
-            } else if field.is_repeated() {
-                location.at(plan, field.name, Step::Element(field.name, position))
-            } else {
-                location.at(plan, field.name, Step::Field(field.name))
-            };
-            let content = Body::new(bytes);
-            match field.holds {
-                Holds::Message(nested) => self.message(nested, content, &inner),
-                Holds::Any => {
-                    if let Some(packed) = message_of(content.text(any::URL)) {
-                        let value = content.message(any::VALUE).unwrap_or(Body::EMPTY);
-                        self.message(packed, value, &inner.at_typed(packed));
-                    }
-                }
-                _ => {}
-            }
-        }
     }
 
     fn note_filters(&mut self, message: &str, body: Body<'_>, location: &Location<'_>) {
