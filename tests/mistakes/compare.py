@@ -35,6 +35,9 @@ KEY_TYPES = {
     "P224": ["ec", "-pkeyopt", "ec_paramgen_curve:P-224"],
 }
 
+# The keys of `rules.yaml` have a field directly before its problem.
+NAMES_AROUND_FIELD = re.compile(r' \((filter chain|filter|virtual host|route) ".*?"\)(?=: )')
+
 # The aims. A false error has none: each one fails the run.
 MIN_FOUND = 0.9
 MIN_EXACT_SIZES = 0.95
@@ -87,7 +90,8 @@ def our_errors(args: argparse.Namespace, directory: pathlib.Path) -> dict[int, l
     errors = collections.defaultdict(list)
     for finding in json.loads(done.stdout)["findings"]:
         if finding["severity"] == "error":
-            errors[int(pathlib.Path(finding["file"]).parent.name)].append(f"{finding['kind']}: {finding['message'][-160:]}")
+            message = NAMES_AROUND_FIELD.sub("", finding["message"])
+            errors[int(pathlib.Path(finding["file"]).parent.name)].append(f"{finding['kind']}: {message[-160:]}")
     return errors
 
 

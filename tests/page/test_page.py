@@ -299,7 +299,7 @@ class PageTest(unittest.TestCase):
         expect(self.page.locator(".cards")).to_contain_text("frozen too")
         self.fleet.send("source", "current")
         expect(self.page.locator(".cards")).to_contain_text("still follow the model")
-        expect(self.page.locator(".findings")).to_contain_text('"missing": there is no such Cluster')
+        expect(self.page.locator(".findings")).to_contain_text(re.compile('cluster "missing".*: there is no such Cluster'))
         expect(self.page.locator(".entry .badge")).to_have_text(["Denied", "Live"])
         self.expect_to_fit_a_phone()
         self.fleet.publish("edge", *SERVICES)

@@ -123,7 +123,7 @@ impl Checker {
         }
         self.check_external_types(next);
         self.previous = Some(next.clone());
-        self.store.report(self.checks.most_shown)
+        self.store.report(self.checks.most_shown, next)
     }
 
     fn stays_sound(&self, changes: &[EntryChange], next: &Snapshot) -> bool {
@@ -247,6 +247,7 @@ impl Checker {
                 key,
                 severity: Severity::Warning,
                 path: reference.path().to_owned(),
+                places: None,
                 says: format!("there is no such {}", short(reference.target())),
                 remedy: None,
                 is_duplicate_claim: false,
@@ -520,6 +521,7 @@ impl Checker {
                 key,
                 severity,
                 path: path.to_owned(),
+                places: None,
                 says: says.to_owned(),
                 remedy: None,
                 is_duplicate_claim: false,

@@ -26,8 +26,8 @@ use crate::{Checker, FindingKind, Policy, Report, Severity};
 /// assert!(report.is_denied());
 /// assert_eq!(
 ///     report.findings()[0].to_string(),
-///     "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › rds › route_config_name \"r1\": \
-///      there is no such RouteConfiguration",
+///     "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › rds › route_config_name \"r1\" \
+///      (filter \"envoy.filters.network.http_connection_manager\"): there is no such RouteConfiguration",
 /// );
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```

@@ -256,6 +256,7 @@ impl Claimant {
             },
             severity,
             path: self.path.clone(),
+            places: None,
             says,
             remedy: Some("remove the domain from one of the virtual hosts"),
             is_duplicate_claim: false,

@@ -4,19 +4,23 @@ use portolan_core::well_known::VIRTUAL_HOST;
 use portolan_core::{Name, TypeUrl};
 
 use crate::Policy;
+use crate::places::Place;
 
 /// A problem in a snapshot.
 ///
-/// Its `Display` output has the resource, the path to the field, the value, and the problem:
+/// Its `Display` output has the resource, the path to the field, the value, and the problem. If the field is in a filter chain,
+/// filter, virtual host or route with a name, these names precede the problem:
 ///
 /// ```text
-/// Listener "ingress" › filter_chains[0] › filters[1] › http_connection_manager › rds › route_config_name "r1": there is no such RouteConfiguration
+/// RouteConfiguration "r1" › virtual_hosts[66] › routes[0] › route › cluster "wbe" (virtual host "shop", route "cart"): there is no such Cluster
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub(crate) key: FindingKey,
     pub(crate) severity: Severity,
     pub(crate) path: String,
+    /// The named parts along the path. `None` until a report first lists the finding.
+    pub(crate) places: Option<Vec<Place>>,
     pub(crate) says: String,
     pub(crate) remedy: Option<&'static str>,
     pub(crate) is_duplicate_claim: bool,
@@ -220,7 +224,7 @@ impl Finding {
         })
     }
 
-    /// The problem, without the resource, the path and the value.
+    /// The problem, without the resource, the path, the value and the names around the field.
     #[doc(hidden)]
     #[must_use]
     pub fn reason(&self) -> &str {
@@ -259,7 +263,24 @@ impl Finding {
         if !self.value().is_empty() {
             write!(out, " {:?}", self.value())?;
         }
+        let mut places = self
+            .places
+            .iter()
+            .flatten()
+            .filter(|place| place.step >= first);
+        if let Some(outermost) = places.next() {
+            write!(out, " ({outermost}")?;
+            for place in places {
+                write!(out, ", {place}")?;
+            }
+            out.write_char(')')?;
+        }
         write!(out, ": {}", self.says)
+    }
+
+    pub(crate) fn needs_places(&self) -> bool {
+        let has_names_in_reason = self.kind() == FindingKind::NoEffect;
+        self.places.is_none() && !self.path.is_empty() && !has_names_in_reason
     }
 
     /// The policy that applies to this finding.
@@ -299,7 +320,7 @@ pub(crate) fn last_field(path: &str) -> &str {
 }
 
 /// Splits a path at its dots, except inside quoted map keys.
-fn steps(path: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn steps(path: &str) -> impl Iterator<Item = &str> {
     let (mut quoted, mut escaped) = (false, false);
     let ends = move |c: char| {
         let ends = c == '.' && !quoted;

@@ -2,10 +2,10 @@
 //!
 //! [`Checks`] configures the checks, and [`Checks::check`] checks one snapshot. A [`Checker`] checks successive
 //! snapshots of a node group; each check costs what changed since the previous one. Both return a [`Report`] of
-//! [`Finding`]s. Each finding names the resource and the field:
+//! [`Finding`]s. Each finding names the resource, the field, and the parts around the field:
 //!
 //! ```text
-//! Listener "ingress" › filter_chains[0] › filters[1] › http_connection_manager › rds › route_config_name "r1": there is no such RouteConfiguration
+//! RouteConfiguration "r1" › virtual_hosts[66] › routes[0] › route › cluster "wbe" (virtual host "shop", route "cart"): there is no such Cluster
 //! ```
 //!
 //! | [`FindingKind`] | severity | problem |
@@ -53,6 +53,7 @@ mod finding;
 mod grpc_only;
 mod links;
 mod on_demand;
+mod places;
 mod policy;
 mod reader;
 mod report;

@@ -2,9 +2,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::{Name, TypeUrl};
+use portolan_core::{Name, Snapshot, TypeUrl};
 
 use crate::finding::FindingKey;
+use crate::places::add_places;
 use crate::{Finding, FindingKind, Policy, Severity};
 
 /// The findings of a check.
@@ -150,7 +151,9 @@ impl Store {
         }
     }
 
-    pub(crate) fn report(&mut self, most_shown: usize) -> Report {
+    /// `checked` is the snapshot that the findings are about.
+    pub(crate) fn report(&mut self, most_shown: usize, checked: &Snapshot) -> Report {
+        self.add_places(most_shown, checked);
         if self.listed_advisories.is_none() && !self.advisories.is_empty() {
             self.listed_advisories = Some(self.advisories.values().flatten().cloned().collect());
         }
@@ -163,5 +166,13 @@ impl Store {
             counts,
             advisories: self.listed_advisories.clone(),
         }
+    }
+
+    /// The places of a stored finding stay valid, because a change of its resource removes it.
+    fn add_places(&mut self, most_shown: usize, checked: &Snapshot) {
+        let by_severity = self.by_severity.values_mut().rev();
+        let shown = by_severity.flat_map(BTreeMap::values_mut).take(most_shown);
+        let mut new = Vec::from_iter(shown.filter(|finding| finding.needs_places()));
+        add_places(&mut new, checked);
     }
 }

@@ -89,7 +89,7 @@ fn findings_have_a_location_a_kind_and_a_hint() {
     let expected = "\
 listeners.yaml:4:3: error[address-clash]: Listener \"ingress\" › address \"tcp 0.0.0.0:80\": also used by Listener \"again\"
   hint: use a different address or port for each listener
-routes.yaml:9:14: error[missing]: RouteConfiguration \"routes\" › virtual_hosts[0] › routes[0] › route › cluster \"wbe\": there is no such Cluster
+routes.yaml:9:14: error[missing]: RouteConfiguration \"routes\" › virtual_hosts[0] › routes[0] › route › cluster \"wbe\" (virtual host \"all\"): there is no such Cluster
   hint: there are \"api\", \"web\"; if clients get it from elsewhere, use --external Cluster=wbe
 5 resources: 2 errors, 0 warnings, 0 infos
 ";

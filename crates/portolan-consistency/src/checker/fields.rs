@@ -50,6 +50,7 @@ impl Checker {
                     key,
                     severity,
                     path: violation.path().to_owned(),
+                    places: None,
                     says: violation.says().to_owned(),
                     remedy: violation.remedy(),
                     is_duplicate_claim: violation.is_duplicate_claim,

@@ -7,6 +7,7 @@ mod grpc_only;
 mod jwks_urls;
 mod kinds;
 mod no_effect;
+mod places;
 mod references;
 mod schema;
 mod structure;

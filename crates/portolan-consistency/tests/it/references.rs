@@ -26,17 +26,17 @@ macro_rules! missing {
 }
 
 missing! {
-    rds: ROUTE "r1", Error => "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › rds › route_config_name \"r1\": there is no such RouteConfiguration";
+    rds: ROUTE "r1", Error => "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › rds › route_config_name \"r1\" (filter \"http\"): there is no such RouteConfiguration";
     route_of_a_scope: ROUTE "r2", Error => "ScopedRouteConfiguration \"s\" › route_configuration_name \"r2\": there is no such RouteConfiguration";
     certificate: SECRET "certificate", Error => "Listener \"ingress\" › filter_chains[0] › transport_socket › downstream_tls_context › common_tls_context › tls_certificate_sds_secret_configs[0] › name \"certificate\": there is no such Secret";
     certificate_authority: SECRET "ca", Error => "Cluster \"secure\" › transport_socket › upstream_tls_context › common_tls_context › validation_context_sds_secret_config › name \"ca\": there is no such Secret";
-    discovered_filter: EXTENSION_CONFIG "waf", Error => "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › http_filters[0] › config_discovery \"waf\": there is no such TypedExtensionConfig";
-    access_log: CLUSTER "als", Warning => "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › access_log[0] › http_grpc_access_log_config › common_config › grpc_service › envoy_grpc › cluster_name \"als\": there is no such Cluster";
-    tcp_proxy: CLUSTER "tcp", Error => "Listener \"tcp\" › filter_chains[0] › filters[0] › tcp_proxy › cluster \"tcp\": there is no such Cluster";
-    mirror: CLUSTER "mirror", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[0] › route › request_mirror_policies[0] › cluster \"mirror\": there is no such Cluster";
-    weighted_cluster: CLUSTER "heavy", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[1] › route › weighted_clusters › clusters[0] › name \"heavy\": there is no such Cluster";
-    weighted_cluster_of_weight_0: CLUSTER "light", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[1] › route › weighted_clusters › clusters[1] › name \"light\": there is no such Cluster";
-    filter_configuration: CLUSTER "authz", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › typed_per_filter_config[\"authz\"] › ext_authz_per_route › check_settings › grpc_service › envoy_grpc › cluster_name \"authz\": there is no such Cluster";
+    discovered_filter: EXTENSION_CONFIG "waf", Error => "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › http_filters[0] › config_discovery \"waf\" (filter \"waf\"): there is no such TypedExtensionConfig";
+    access_log: CLUSTER "als", Warning => "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › access_log[0] › http_grpc_access_log_config › common_config › grpc_service › envoy_grpc › cluster_name \"als\" (filter \"http\"): there is no such Cluster";
+    tcp_proxy: CLUSTER "tcp", Error => "Listener \"tcp\" › filter_chains[0] › filters[0] › tcp_proxy › cluster \"tcp\" (filter \"tcp\"): there is no such Cluster";
+    mirror: CLUSTER "mirror", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[0] › route › request_mirror_policies[0] › cluster \"mirror\" (virtual host \"v\"): there is no such Cluster";
+    weighted_cluster: CLUSTER "heavy", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[1] › route › weighted_clusters › clusters[0] › name \"heavy\" (virtual host \"v\"): there is no such Cluster";
+    weighted_cluster_of_weight_0: CLUSTER "light", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[1] › route › weighted_clusters › clusters[1] › name \"light\" (virtual host \"v\"): there is no such Cluster";
+    filter_configuration: CLUSTER "authz", Error => "RouteConfiguration \"r1\" › virtual_hosts[0] › typed_per_filter_config[\"authz\"] › ext_authz_per_route › check_settings › grpc_service › envoy_grpc › cluster_name \"authz\" (virtual host \"v\"): there is no such Cluster";
     cluster_of_a_virtual_host: CLUSTER "on-demand", Error => "VirtualHost \"r1/h\" › routes[0] › route › cluster \"on-demand\": there is no such Cluster";
     member_of_an_aggregate: CLUSTER "member", Error => "Cluster \"aggregate\" › cluster_type › cluster_config › clusters[0] \"member\": there is no such Cluster";
     endpoints: ENDPOINT "web", Error => "Cluster \"web\" › name \"web\": there is no such ClusterLoadAssignment";
@@ -48,7 +48,7 @@ fn removing_a_cluster_leaves_its_endpoints_unreferenced() {
     let mut edit = whole().edit();
     edit.remove(&CLUSTER, "web");
     let expected = [
-        "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[0] › route › cluster \"web\": there is no such Cluster",
+        "RouteConfiguration \"r1\" › virtual_hosts[0] › routes[0] › route › cluster \"web\" (virtual host \"v\"): there is no such Cluster",
         "ClusterLoadAssignment \"web\": nothing refers to it",
     ];
     assert_eq!(shown(&checks().check(&edit.build())), expected);

@@ -155,7 +155,7 @@ fn a_line_break_in_a_cors_policy_gets_a_warning() {
         assert_valid(&of_filter(&format!(r#"{field}: "1""#)));
         for character in [r"\r", r"\n", r"\0"] {
             let fields = format!(r#"{field}: "1{character}x-added: 1""#);
-            let expected = format!("{field}: has a CR, LF or NUL");
+            let expected = format!(r#"{field} (virtual host "v"): has a CR, LF or NUL"#);
             assert_one(&warnings(&of_filter(&fields)), &expected);
             let of_host = table(&format!("cors {{ {fields} }}"), "");
             assert_one(&warnings(&of_host), &expected);
@@ -575,7 +575,7 @@ fn a_value_that_envoy_forbids_by_default_is_a_warning_that_no_policy_denies() {
     };
     assert_one(
         &warnings(&limit("dynamic_metadata")),
-        "dynamic_metadata: is deprecated, and Envoy rejects it",
+        r#"dynamic_metadata (virtual host "v"): is deprecated, and Envoy rejects it"#,
     );
     assert_valid(&limit("metadata"));
 }

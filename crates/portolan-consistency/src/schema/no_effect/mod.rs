@@ -230,6 +230,7 @@ fn report(
             },
             severity: Severity::Warning,
             path,
+            places: None,
             says: fault.says,
             remedy: Some(fault.remedy),
             is_duplicate_claim: false,
