@@ -19,9 +19,17 @@ pub(crate) enum Audience {
     Grpc,
     /// gRPC clients, for an API listener. They read neither its address nor its filter chains.
     GrpcClient,
+    /// Envoy, for an API listener. It validates the listener's schema outside of each `Any`, and then discards the listener.
+    #[cfg(feature = "schema")]
+    EnvoyDecoder,
 }
 
 impl Audience {
+    #[cfg(feature = "schema")]
+    pub(crate) fn is_envoy(self) -> bool {
+        matches!(self, Self::Envoy | Self::EnvoyDecoder)
+    }
+
     pub(crate) fn of_listener(listener: &Resource) -> Self {
         let body = listener.body();
         let mut steps = PATH_TO_API_TYPE.into_iter();

@@ -152,7 +152,8 @@ impl Checks {
     /// Default: fields are not validated.
     ///
     /// Fields that gRPC does not read are skipped in a gRPC listener. If a snapshot has only gRPC listeners, and no listener is
-    /// [external](Self::with_external), they are also skipped in its routes, clusters and endpoints.
+    /// [external](Self::with_external), they are also skipped in its routes, clusters and endpoints. In any other snapshot, the fields
+    /// of an API listener outside of an `Any` must follow the schema, because Envoy otherwise rejects all listeners.
     ///
     /// ```
     /// use portolan_consistency::schema::Validator;

@@ -1,6 +1,7 @@
 //! Tracks whether a group is *gRPC-only*: it has a gRPC listener, no other listener, and gets none from elsewhere.
 //!
-//! Envoy subscribes to all clusters, so one listener for Envoy puts all routes, clusters and endpoints under Envoy's rules.
+//! Envoy subscribes to all clusters, so one listener for Envoy puts all routes, clusters and endpoints under Envoy's rules. It also
+//! subscribes to all listeners, so it then validates a part of each API listener.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +67,14 @@ impl GrpcOnly {
         }
     }
 
+    /// Like [`audience_of`](Self::audience_of), but includes an Envoy that only validates the resource and uses none of its references.
+    pub(crate) fn strictest_audience_of(&self, resource: &Resource) -> Audience {
+        match self.audience_of(resource) {
+            Audience::GrpcClient if !self.is_grpc_only => Audience::EnvoyDecoder,
+            audience => audience,
+        }
+    }
+
     /// The reference through which the referrer's audience needs a missing target. `None` if it reads no such field.
     ///
     /// The path of `missing` cannot decide that, because it is only the first of the references to this target.
@@ -107,11 +116,17 @@ impl GrpcOnly {
     ) -> Vec<EntryChange> {
         let mut keys = BTreeSet::from_iter(self.with_missing.keys().map(|(url, name)| (url, name)));
         if let Some((_, mark)) = &checks.schema {
-            for set in BELOW_LISTENERS.iter().filter_map(|url| next.set(url)) {
-                let unproven = set
-                    .iter()
-                    .filter(|resource| !resource.is_valid_for(mark.for_envoy));
-                keys.extend(unproven.map(|resource| (resource.type_url(), resource.name())));
+            let resources_of = |url: &TypeUrl| next.set(url).into_iter().flat_map(|set| set.iter());
+            let api_listeners = resources_of(&LISTENER)
+                .filter(|listener| Audience::of_listener(listener) == Audience::GrpcClient);
+            for resource in BELOW_LISTENERS
+                .iter()
+                .flat_map(resources_of)
+                .chain(api_listeners)
+            {
+                if !resource.is_valid_for(mark.for_envoy) {
+                    keys.insert((resource.type_url(), resource.name()));
+                }
             }
         }
         for change in changes {

@@ -3,6 +3,7 @@
 use portolan_core::Resource;
 
 use super::{Checker, key};
+use crate::audience::Audience;
 use crate::finding::FindingKey;
 use crate::schema::Rule;
 use crate::{Finding, FindingKind, Policy, Severity};
@@ -15,11 +16,14 @@ impl Checker {
         if !resource.is_resource() || resource.is_valid_for(mark.for_envoy) {
             return;
         }
-        let audience = self.grpc_only.audience_of(resource);
+        let audience = self.grpc_only.strictest_audience_of(resource);
         if resource.is_valid_for(mark.number(audience)) {
             return;
         }
-        let violations = validator.of_resource(resource, audience, *mark);
+        let violations = match audience {
+            Audience::EnvoyDecoder => validator.of_shared_api_listener(resource),
+            _ => validator.of_resource(resource, audience, *mark),
+        };
         // Each group must read these references, so the resource does not count as done.
         let reader = &*self.checks.references;
         let has_struct_references = self.struct_references.add(resource, reader);

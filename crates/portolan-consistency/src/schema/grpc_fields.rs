@@ -119,7 +119,7 @@ const UNREAD_BELOW: [(&str, &str); 2] = [
 
 /// Whether the audience reads this field, and each field around it.
 pub(super) fn reads_location(audience: Audience, location: &Location<'_>) -> bool {
-    if audience == Audience::Envoy {
+    if audience.is_envoy() {
         return true;
     }
     std::iter::successors(Some(location), |step| step.before).all(|step| {
@@ -147,7 +147,7 @@ pub(super) fn reads_path(audience: Audience, mut message: &'static Message, path
 
 /// An empty `field` stands for the message itself.
 fn reads(audience: Audience, message: &str, field: &str) -> bool {
-    if audience == Audience::Envoy {
+    if audience.is_envoy() {
         return true;
     }
     if is_filter_of_envoy(message) {

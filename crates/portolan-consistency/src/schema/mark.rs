@@ -24,7 +24,7 @@ impl Mark {
 
     pub(crate) fn number(self, audience: Audience) -> u32 {
         match audience {
-            Audience::Envoy => self.for_envoy,
+            Audience::Envoy | Audience::EnvoyDecoder => self.for_envoy,
             Audience::Grpc | Audience::GrpcClient => self.for_grpc,
         }
     }

@@ -4,6 +4,7 @@ use portolan_core::Resource;
 
 use super::messages::message_named;
 use super::typed_structs::validate;
+use super::walk::walk;
 use super::{Mark, RegexLimit, Rule, Violation};
 use crate::Policy;
 use crate::audience::Audience;
@@ -131,6 +132,22 @@ impl Validator {
                 if !was_valid {
                     host.set_valid_for(mark.number(audience));
                 }
+            }
+        }
+        violations
+    }
+
+    /// Like [`of_resource`](Self::of_resource), for an API listener that both Envoy and gRPC clients receive.
+    pub(crate) fn of_shared_api_listener(&self, listener: &Resource) -> Vec<Violation> {
+        let type_url = listener.type_url().as_str();
+        let body = listener.body();
+        let mut violations = validate(self, Audience::GrpcClient, type_url, &body, true, &[]);
+        for mut violation in walk(self, Audience::EnvoyDecoder, type_url, &body, true, &[]) {
+            if !violations.contains(&violation) {
+                violation.remedy.get_or_insert(
+                    "correct or remove the field: gRPC ignores it, but Envoy rejects all listeners because of it",
+                );
+                violations.push(violation);
             }
         }
         violations

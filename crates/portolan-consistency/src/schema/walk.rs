@@ -20,6 +20,9 @@ pub(super) const MAX_DEPTH: usize = 100;
 /// `RouteConfiguration.virtual_hosts`.
 const VIRTUAL_HOSTS: u32 = 2;
 
+/// The only message whose structure Envoy checks as part of the schema.
+const DURATION: &str = "google.protobuf.Duration";
+
 /// Walks through a message and its nested messages and collects violations.
 ///
 /// The walk reads each byte a few times per enclosing message, so the work is at most proportional to the length times
@@ -106,6 +109,7 @@ impl Walk<'_> {
     #[inline]
     fn check_structure(&mut self, plan: &'static Message, bytes: &[u8], location: &Location<'_>) {
         if let Some(check) = check_of(plan.name, &plan.structure)
+            && (self.audience != Audience::EnvoyDecoder || plan.name == DURATION)
             && !self.is_done()
         {
             self.run(check, bytes, &location.at_message(plan), location);
@@ -369,7 +373,9 @@ impl Walk<'_> {
                 }
             }
             (Holds::Message(plan), Value::Bytes(bytes)) => self.message(plan, bytes, location),
-            (Holds::Any, Value::Bytes(bytes)) => self.any(bytes, location)?,
+            (Holds::Any, Value::Bytes(bytes)) if self.audience != Audience::EnvoyDecoder => {
+                self.any(bytes, location)?;
+            }
             _ => {}
         }
         Ok(())

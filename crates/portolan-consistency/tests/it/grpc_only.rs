@@ -213,3 +213,70 @@ fn an_unread_mirror_does_not_hide_a_route_to_the_same_missing_cluster() {
         "virtual_hosts[0].routes[1].route.cluster"
     );
 }
+
+fn client_with(fields: &str) -> Resource {
+    let api = format!("api_listener {{ api_listener {} }}", manager(""));
+    resource(&LISTENER, "shop", &format!("{fields} {api}"))
+}
+
+/// Over LDS, Envoy 1.40 rejects all listeners because of an API listener with one of these fields.
+const REJECTED_IN_API_LISTENER: [&str; 5] = [
+    r#"address { socket_address { address: "0.0.0.0" } }"#,
+    "max_connections_to_accept_per_socket_event {}",
+    "filter_chains { filters {} }",
+    "listener_filters_timeout { seconds: -1 }",
+    "listener_filters_timeout { seconds: 315576000000 }",
+];
+
+#[test]
+fn an_unchanged_api_listener_must_follow_the_schema_while_envoy_receives_it() {
+    for fields in REJECTED_IN_API_LISTENER {
+        let client = client_with(fields);
+        let grpc_only = snapshot([client.clone()]);
+        let mixed = snapshot([client, proxy()]);
+        let shared_checks = Arc::new(checks());
+        let mut checker = Checker::new(Arc::clone(&shared_checks));
+        for _ in 0..2 {
+            let report = checker.check(&grpc_only);
+            assert!(report.is_clean(), "{fields}: {report}");
+            let report = checker.check(&mixed);
+            assert!(report.is_denied(), "{fields}");
+            assert_eq!(report.total(), 1, "{report}");
+            assert_eq!(report.findings()[0].name().as_str(), "shop");
+            assert_eq!(report, shared_checks.check(&mixed));
+        }
+        assert!(
+            checks()
+                .with_further_listeners()
+                .check(&grpc_only)
+                .is_denied()
+        );
+    }
+}
+
+/// Envoy 1.40 ACKs each of these over LDS.
+#[test]
+fn an_api_listener_beside_envoy_needs_only_a_valid_schema_outside_of_any() {
+    let invalid_manager = format!(
+        r#"filter_chains {{ filters {{ name: "h" typed_config {} }} }}"#,
+        manager("request_timeout { seconds: -1 }")
+    );
+    for fields in [
+        "",
+        ADDRESS,
+        r#"address { socket_address { address: "localhost" port_value: 1 } }"#,
+        r#"address { socket_address { address: "127.0.0.1" port_value: 1 ipv4_compat: true } }"#,
+        r#"filter_chains { filters { name: "without-config" } }"#,
+        "filter_chains {} filter_chains {}",
+        &invalid_manager,
+    ] {
+        let report = checks().check(&snapshot([client_with(fields), proxy()]));
+        assert!(report.is_clean(), "{fields}: {report}");
+    }
+}
+
+#[test]
+fn an_api_listener_beside_envoy_keeps_the_rules_of_grpc() {
+    let report = checks().check(&snapshot([client("shop", "http_filters {}"), proxy()]));
+    assert!(report.is_denied());
+}

@@ -1,4 +1,4 @@
-//! A tracked group whose virtual host has no name, which only gRPC accepts.
+//! A tracked group with resources that only gRPC accepts, such as a virtual host without a name.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -11,6 +11,8 @@ use portolan::types::prost::Message;
 /// The name and the domain of the host in each route configuration.
 const HOSTS: Table<(&str, &str)> = Table::new("hosts");
 const LISTENERS: Table<()> = Table::new("listeners");
+/// The key of an API listener that violates Envoy's schema.
+const INVALID_FOR_ENVOY: &str = "invalid";
 
 const ROUTES: Part = Part::new("routes", |key, model, out| {
     let &(name, domain) = model.get(HOSTS, key).unwrap();
@@ -24,12 +26,13 @@ const ROUTES: Part = Part::new("routes", |key, model, out| {
 const LISTENER: Part = Part::new("listener", |key, _, out| {
     if key == "envoy" {
         out.add(&build::http_listener(key, "127.0.0.1:80".parse()?, key))?;
-    } else {
-        out.add(&build::api_listener(
-            key,
-            &build::http_connection_manager(key),
-        ))?;
+        return Ok(());
     }
+    let mut listener = build::api_listener(key, &build::http_connection_manager("grpc"));
+    if key == INVALID_FOR_ENVOY {
+        listener.max_connections_to_accept_per_socket_event = Some(0);
+    }
+    out.add(&listener)?;
     Ok(())
 });
 
@@ -117,4 +120,38 @@ async fn the_last_grpc_listener_stays_while_its_resources_do() {
         .await
         .unwrap();
     assert_eq!(published(&plane), (0, "second".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_envoy_listener_fails_until_envoy_accepts_each_api_listener() {
+    let plane = start().await;
+    let add_api_listener = |model: &mut Tables| {
+        model.insert(HOSTS, "grpc", ("named", "first"));
+        model.insert(LISTENERS, INVALID_FOR_ENVOY, ());
+    };
+    plane.edit(add_api_listener).await.unwrap();
+    assert_eq!(published(&plane), (2, "first".into()));
+
+    let add_envoy = |model: &mut Tables| {
+        model.insert(HOSTS, "grpc", ("named", "second"));
+        model.insert(LISTENERS, "envoy", ());
+    };
+    plane.edit(add_envoy).await.unwrap();
+    assert_eq!(published(&plane), (2, "second".into()));
+    let error = plane.part_status(LISTENER, "envoy").error.unwrap();
+    assert!(error.message().contains("only gRPC has read"), "{error}");
+    assert_eq!(plane.part_status(LISTENER, INVALID_FOR_ENVOY).error, None);
+
+    let remove_api_listener = |model: &mut Tables| {
+        model.remove(LISTENERS, INVALID_FOR_ENVOY);
+    };
+    plane.edit(remove_api_listener).await.unwrap();
+    assert_eq!(plane.part_status(LISTENER, "envoy").error, None);
+    let snapshot = plane.snapshots().get(&"mesh".to_owned()).unwrap();
+    assert!(
+        snapshot
+            .lookup(&well_known::LISTENER, "envoy")
+            .present()
+            .is_some()
+    );
 }

@@ -56,8 +56,7 @@ impl Denials {
             };
             for (piece, text) in objection.denied_pieces(resource, &change, &from_nothing) {
                 let mut causes = objection.causes(&piece, &change);
-                let is_unexplained = piece.type_url != LISTENER
-                    && !change.is_changed(&piece)
+                let is_unexplained = !change.is_changed(&piece)
                     && !causes.iter().any(|cause| change.is_changed(cause));
                 if is_unexplained && let Some(end) = &*end_of_grpc_only {
                     match end {
