@@ -45,6 +45,12 @@
 # Listeners
 "needs the address :: # IPv4": { listener: { address: { socket_address: { address: 0.0.0.0, port_value: 8080, ipv4_compat: true } } } }
 "needs the address :: # IPv6": { listener: { address: { socket_address: { address: "::1", port_value: 8080, ipv4_compat: true } } } }
+"as the listener's first address # IPv4":
+  listener: { additional_addresses: [{ address: { socket_address: { address: "::", port_value: 8080, ipv4_compat: true } } }] }
+"as the listener's first address # mapped, without the flag":
+  listener:
+    address: { socket_address: { address: "::ffff:127.0.0.1", port_value: 8080 } }
+    additional_addresses: [{ address: { socket_address: { address: "::", port_value: 8081, ipv4_compat: true } } }]
 "address: must be set # listener": { listener: { address: null } }
 "must be an IP address # listener": { listener: { address: { socket_address: { address: localhost, port_value: 1 } } } }
 "another protocol than the first address":

@@ -89,6 +89,10 @@ the version V2 beside an HTTP service:
   filter:
     { "@type": EXT.filters.http.ext_authz.v3.ExtAuthz, transport_api_version: V2, http_service: { server_uri: { uri: "http://a", cluster: web, timeout: 1s } } }
 ipv4_compat with a mapped address: { listener: { address: { socket_address: { address: "::ffff:127.0.0.1", port_value: 8080, ipv4_compat: true } } } }
+ipv4_compat on an additional IPv4 address:
+  listener:
+    address: { socket_address: { address: "::", port_value: 8080 } }
+    additional_addresses: [{ address: { socket_address: { address: 127.0.0.1, port_value: 8081, ipv4_compat: true } } }]
 a filter in a TypedStruct:
   filter: { "@type": type.googleapis.com/xds.type.v3.TypedStruct, type_url: EXT.filters.http.buffer.v3.Buffer, value: { max_request_bytes: 1 } }
 a wrong extension in metadata:

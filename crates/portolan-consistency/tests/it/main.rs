@@ -3,6 +3,7 @@
 mod again;
 mod declared;
 mod domains;
+mod dual_stack;
 mod grpc_only;
 mod jwks_urls;
 mod kinds;

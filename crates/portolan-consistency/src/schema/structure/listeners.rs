@@ -29,7 +29,7 @@ pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     match listener.message(ADDRESS) {
         Some(address) => {
             ip(address, "address", reporter);
-            dual_stack(address, "address", reporter);
+            dual_stack(address, reporter);
         }
         None if is_special => {}
         None => reporter.envoy("address", "must be set", "set the address to listen on"),
@@ -38,7 +38,8 @@ pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
         if let Some(address) = additional.message(ADDITIONAL_ADDRESS) {
             let path = format!("additional_addresses[{at}].address");
             ip(address, &path, reporter);
-            dual_stack(address, &path, reporter);
+            let first = listener.message(ADDRESS).unwrap_or(Body::EMPTY);
+            additional_dual_stack(address, first, &path, reporter);
             if listener.message(ADDRESS).map(is_udp) == Some(!is_udp(address)) {
                 let says = "has another protocol than the first address";
                 reporter.envoy(path, says, "use one listener for each protocol");
@@ -79,23 +80,67 @@ fn names(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     }
 }
 
-fn dual_stack(address: Body<'_>, path: &str, reporter: &mut Reporter<'_>) {
-    let socket = address.message(SOCKET_ADDRESS).unwrap_or(Body::EMPTY);
-    if socket.number(IPV4_COMPAT) == 0 || socket.has(RESOLVER_NAME) {
-        return;
-    }
-    let is_allowed = match socket.text(IP).parse() {
-        Ok(IpAddr::V4(_)) => false,
-        Ok(IpAddr::V6(address)) => address.is_unspecified() || address.to_ipv4_mapped().is_some(),
-        Err(_) => true,
-    };
-    if !is_allowed {
+fn dual_stack(address: Body<'_>, reporter: &mut Reporter<'_>) {
+    if has_ipv4_compat(address) && !allows_ipv4_compat(address) {
         reporter.envoy(
-            format!("{path}.socket_address.ipv4_compat"),
+            "address.socket_address.ipv4_compat",
             "needs the address :: or an IPv4-mapped IPv6 address",
             "remove it, or listen on ::",
         );
     }
+}
+
+/// Envoy tests the `ipv4_compat` of an additional address against the `first` address, and not against its own.
+fn additional_dual_stack(
+    address: Body<'_>,
+    first: Body<'_>,
+    path: &str,
+    reporter: &mut Reporter<'_>,
+) {
+    if !has_ipv4_compat(address) {
+        return;
+    }
+    let path = format!("{path}.socket_address.ipv4_compat");
+    let is_ipv6 = ip_of(address).is_some_and(|ip| ip.is_ipv6());
+    if !allows_ipv4_compat(first) {
+        reporter.envoy(
+            path,
+            "needs :: as the listener's first address, or an IPv4-mapped IPv6 address with ipv4_compat",
+            "remove it, or make :: the first address",
+        );
+    } else if is_ipv6 && !allows_ipv4_compat(address) && !is_udp(address) {
+        // Envoy's validation accepts this. A running Envoy crashes when a worker looks for the socket's IPv4 address.
+        reporter.envoy(
+            path,
+            "needs the address :: or an IPv4-mapped IPv6 address",
+            "remove it, because Envoy crashes when it starts this listener",
+        );
+    }
+}
+
+/// Envoy reads an IPv4-mapped address as such only if it has the flag itself. A pipe passes, and so does an unknown address.
+fn allows_ipv4_compat(address: Body<'_>) -> bool {
+    match ip_of(address) {
+        Some(IpAddr::V4(_)) => false,
+        Some(IpAddr::V6(ip)) => {
+            ip.is_unspecified() || (ip.to_ipv4_mapped().is_some() && has_ipv4_compat(address))
+        }
+        None => true,
+    }
+}
+
+fn has_ipv4_compat(address: Body<'_>) -> bool {
+    let socket = address.message(SOCKET_ADDRESS);
+    socket.is_some_and(|socket| socket.number(IPV4_COMPAT) != 0)
+}
+
+/// `None` also if a resolver can turn the text into another address.
+fn ip_of(address: Body<'_>) -> Option<IpAddr> {
+    let socket = address.message(SOCKET_ADDRESS)?;
+    if socket.has(RESOLVER_NAME) {
+        return None;
+    }
+    socket.text(IP).parse().ok()
 }
 
 fn is_udp(address: Body<'_>) -> bool {
