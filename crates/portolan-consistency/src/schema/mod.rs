@@ -11,6 +11,7 @@
 //! The rules belong to the API version that `portolan-types` is generated from. For clients with another version,
 //! change the policy of a rule ([`Validator::with_rule`]) or of a field ([`Validator::with_place`]).
 
+mod cache;
 #[rustfmt::skip]
 #[allow(
     clippy::all,

@@ -1,10 +1,7 @@
-//! The summary of a resource for the rules, and the cache that lets all groups read a resource or a virtual host once.
+//! The summary of a resource for the rules. All groups share it.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher, Hash};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::Arc;
 
-use portolan_core::internal::{FastHasher, lock};
 use portolan_core::{Name, Resource};
 
 use super::domains::{HostMatching, OddDomain};
@@ -15,9 +12,7 @@ use super::grpc::{GrpcListener, Host};
 use super::intake::Pipeline;
 use super::read::read;
 use super::targets::Targets;
-
-/// A full cache starts again, which costs one further reading of each virtual host that is still in use.
-const MAX_REMEMBERED: usize = 200_000;
+use crate::schema::cache::Cache;
 
 #[derive(Debug, Default)]
 pub(super) struct Summary {
@@ -168,36 +163,5 @@ impl Summaries {
             hosts += usize::from(segment.is_host());
         }
         parts
-    }
-}
-
-/// Summaries by the digest of their bytes. The cache keeps none of them alive.
-#[derive(Debug, Default)]
-pub(super) struct Cache<T> {
-    /// `None` for an empty summary, which most clusters and virtual hosts have.
-    known: Mutex<HashMap<u64, Option<Weak<T>>, FastHasher>>,
-    hasher: FastHasher,
-}
-
-impl<T> Cache<T> {
-    pub(super) fn get(
-        &self,
-        content: impl Hash,
-        summarize: impl FnOnce() -> Option<T>,
-    ) -> Option<Arc<T>> {
-        let digest = self.hasher.hash_one(content);
-        if let Some(known) = lock(&self.known).get(&digest) {
-            let in_use = known.as_ref()?.upgrade();
-            if in_use.is_some() {
-                return in_use;
-            }
-        }
-        let summary = summarize().map(Arc::new);
-        let mut known = lock(&self.known);
-        if known.len() >= MAX_REMEMBERED {
-            known.clear();
-        }
-        known.insert(digest, summary.as_ref().map(Arc::downgrade));
-        summary
     }
 }
