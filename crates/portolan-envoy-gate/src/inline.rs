@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use portolan_core::internal::protobuf;
 use portolan_core::well_known::EXTENSION_CONFIG;
 use portolan_resources::build;
 use portolan_types::Any;
@@ -21,6 +22,10 @@ use super::fold::{ADS, Fold, Key};
 
 /// The maximum number of messages in each other.
 const MAX_DEPTH: usize = 100;
+
+const TYPED_STRUCTS: [&str; 2] = ["xds.type.v3.TypedStruct", "udpa.type.v1.TypedStruct"];
+/// `TypedStruct.type_url`.
+const INNER_TYPE_URL: u32 = 1;
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(portolan_types::FILE_DESCRIPTOR_SET);
@@ -102,8 +107,7 @@ impl Inliner<'_, '_> {
         let Ok(any) = message.transcode_to::<Any>() else {
             return Ok(());
         };
-        let name = any.type_url.rsplit('/').next().unwrap_or_default();
-        let Some(descriptor) = POOL.get_message_by_name(name) else {
+        let Some(descriptor) = POOL.get_message_by_name(full_name(&any.type_url)) else {
             return Ok(());
         };
         if let Ok(mut inner) = DynamicMessage::decode(descriptor, any.value) {
@@ -132,7 +136,7 @@ impl Inliner<'_, '_> {
         }
     }
 
-    /// Sets the configuration of a filter that is discovered, if there is one of a type that the filter accepts.
+    /// Sets the configuration of a discovered filter, if the snapshot has one.
     fn extension(
         &mut self,
         message: &mut DynamicMessage,
@@ -149,26 +153,50 @@ impl Inliner<'_, '_> {
             self.fold
                 .piece::<TypedExtensionConfig>(&EXTENSION_CONFIG, &name)?
         };
-        let config = found.and_then(|found| found.typed_config);
-        let is_accepted = |config: &Any| {
-            let mut urls = source.type_urls.iter();
-            urls.any(|url| url.rsplit('/').next() == config.type_url.rsplit('/').next())
-        };
-        if let Some(config) = config.filter(is_accepted) {
-            self.open.push(key);
-            message.clear_field_by_name("config_discovery");
-            message.set_field_by_name("typed_config", Value::Message(reflected(&config)));
-        } else if self.in_cluster
-            && source
-                .config_source
-                .as_ref()
-                .is_some_and(is_from_the_same_stream)
-        {
-            source.config_source = Some(build::delta_service(ADS));
+        let is_from_this_server = source
+            .config_source
+            .as_ref()
+            .is_some_and(is_from_the_same_stream);
+        if let Some(config) = found.and_then(|found| found.typed_config) {
+            let published = type_of(&config);
+            if source
+                .type_urls
+                .iter()
+                .any(|url| full_name(url) == published)
+            {
+                self.open.push(key);
+                message.clear_field_by_name("config_discovery");
+                message.set_field_by_name("typed_config", Value::Message(reflected(&config)));
+                return Ok(());
+            }
+            if is_from_this_server {
+                // Envoy compares a default with `type_urls` as it compares a discovered configuration, and so rejects this one.
+                self.open.push(key);
+                source.default_config = Some(config);
+            }
+        }
+        if is_from_this_server {
+            if self.in_cluster {
+                source.config_source = Some(build::delta_service(ADS));
+            }
             message.set_field_by_name("config_discovery", Value::Message(reflected(&source)));
         }
         Ok(())
     }
+}
+
+/// The full name of the type that Envoy compares with `type_urls`. It unwraps one `TypedStruct`.
+fn type_of(config: &Any) -> String {
+    let name = full_name(&config.type_url);
+    if !TYPED_STRUCTS.contains(&name) {
+        return name.to_owned();
+    }
+    let inner_url = protobuf::repeated(&config.value, INNER_TYPE_URL).last();
+    full_name(&String::from_utf8_lossy(inner_url.unwrap_or_default())).to_owned()
+}
+
+fn full_name(type_url: &str) -> &str {
+    type_url.rsplit('/').next().unwrap_or_default()
 }
 
 /// A message in a field, if the field exists and is set to a message of this type.

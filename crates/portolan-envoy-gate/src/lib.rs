@@ -7,7 +7,7 @@
 //! Envoy validates a bootstrap, in which all resources are static. [`EnvoyGate`] makes one of a snapshot: it puts endpoints
 //! into their clusters, route configurations and virtual hosts into their listeners, and extension configurations into
 //! their filters, at any depth. Envoy validates these like discovered resources, and it also checks that the clusters of
-//! routes exist. References to missing resources stay as they are: Envoy accepts them, and would wait for the resources.
+//! routes exist, and that a discovered filter accepts the type of its configuration. References to missing resources stay as they are: Envoy accepts them, and would wait for the resources.
 //! Envoy neither fetches resources nor opens connections.
 //!
 //! ```no_run
