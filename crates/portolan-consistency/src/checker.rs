@@ -20,7 +20,7 @@ use crate::links::{expects_referrers, identified_by, is_missing, is_no_service_n
 use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
-use crate::schema::no_effect::NoEffectSearch;
+use crate::schema::{discovered::DiscoveredFilters, no_effect::NoEffectSearch};
 use crate::soundness::{adds_soundly, is_worth_a_proof, keeps_soundness, proves_sound};
 #[cfg(feature = "schema")]
 use crate::struct_references::StructReferences;
@@ -47,6 +47,8 @@ pub struct Checker {
     no_effect: NoEffectSearch,
     #[cfg(feature = "schema")]
     grpc_only: GrpcOnly,
+    #[cfg(feature = "schema")]
+    discovered_filters: DiscoveredFilters,
     store: Store,
 }
 
@@ -68,6 +70,8 @@ impl Checker {
             no_effect: NoEffectSearch::default(),
             #[cfg(feature = "schema")]
             grpc_only: GrpcOnly::default(),
+            #[cfg(feature = "schema")]
+            discovered_filters: DiscoveredFilters::default(),
             store: Store::default(),
         }
     }
@@ -113,6 +117,9 @@ impl Checker {
         self.check_struct_references(former_references, &changes, next);
         #[cfg(feature = "schema")]
         self.no_effect
+            .update(&changes, next, &self.checks, &mut self.store);
+        #[cfg(feature = "schema")]
+        self.discovered_filters
             .update(&changes, next, &self.checks, &mut self.store);
         self.check_addresses(&changes);
         self.check_on_demand_hosts(&changes, next);

@@ -60,6 +60,8 @@ pub struct Checks {
     has_advisories: bool,
     #[cfg(feature = "schema")]
     pub(crate) summaries: Arc<crate::schema::no_effect::Summaries>,
+    #[cfg(feature = "schema")]
+    pub(crate) discovered_filters: Arc<crate::schema::discovered::FilterCache>,
     /// All groups share the search, because they share most virtual hosts.
     #[cfg(feature = "explain")]
     pub(crate) shadows: Arc<portolan_explain::ShadowSearch>,
@@ -83,6 +85,8 @@ impl Checks {
             has_advisories: false,
             #[cfg(feature = "schema")]
             summaries: Arc::default(),
+            #[cfg(feature = "schema")]
+            discovered_filters: Arc::default(),
             #[cfg(feature = "explain")]
             shadows: Arc::default(),
         }

@@ -75,6 +75,8 @@ pub enum FindingKind {
     /// Fields of a resource do not fit together, and clients reject it: for instance, two virtual hosts have an equal
     /// domain. Requires the feature `schema` and [`Checks::with_schema`](crate::Checks::with_schema).
     ///
+    /// A discovered filter has this finding if the type of its extension configuration is not in its `type_urls`.
+    ///
     /// The domains of virtual hosts from VHDS count too, unless these are sent on demand. In a publish loop, such a duplicate is an
     /// error only if a change introduces it. In a group's first snapshot it is a warning, which no policy denies.
     Structure,

@@ -2,6 +2,7 @@
 
 mod again;
 mod declared;
+mod discovered;
 mod domains;
 mod dual_stack;
 mod grpc_only;

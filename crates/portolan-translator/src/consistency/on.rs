@@ -176,6 +176,8 @@ pub(crate) fn denied_resources(error: &GateError) -> Vec<Objection> {
         text: f.to_string(),
         missing: (f.target().filter(|_| f.kind() == FindingKind::Missing))
             .map(|url| (url.clone(), f.value().into())),
+        mismatched: (f.target().filter(|_| f.kind() == FindingKind::Structure))
+            .map(|url| (url.clone(), f.value().into())),
         shared_domain: f.shared_domain().map(str::to_owned),
     };
     findings.map(describe).collect()

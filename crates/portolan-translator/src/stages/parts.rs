@@ -125,6 +125,7 @@ fn malformed_in<G>(group: &G, base: Base<'_>, next: &Snapshot) -> Vec<Objection>
         field: None,
         text: found.to_string(),
         missing: None,
+        mismatched: None,
         shared_domain: None,
     })
     .collect()

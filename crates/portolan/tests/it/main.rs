@@ -2,6 +2,8 @@
 
 mod change_times;
 mod compat;
+#[cfg(feature = "schema")]
+mod discovered_filters;
 #[cfg(feature = "store")]
 mod ending;
 #[cfg(all(feature = "load-reports", feature = "steering"))]

@@ -167,6 +167,8 @@ pub(crate) struct Objection {
     pub(crate) text: String,
     /// The resource that the field refers to, if it is missing.
     pub(crate) missing: Option<Key>,
+    /// The resource that the field refers to, if it exists and does not fit the field.
+    pub(crate) mismatched: Option<Key>,
     /// The domain that a virtual host in another resource has too. The checks put such a finding at the newcomer.
     pub(crate) shared_domain: Option<String>,
 }
@@ -243,15 +245,16 @@ impl Objection {
         if change.is_changed(piece) {
             return Vec::new();
         }
-        let mut causes = if let Some((url, name)) = &self.missing {
-            // The edit has removed the target.
-            vec![Piece::whole(url, name.clone())]
-        } else if piece.type_url == LISTENER && piece.member.is_none() {
-            // Another listener may have taken the address.
-            colliding_listeners(piece, change)
-        } else {
-            Vec::new()
-        };
+        let mut causes =
+            if let Some((url, name)) = self.missing.as_ref().or(self.mismatched.as_ref()) {
+                // The edit has removed or changed the target.
+                vec![Piece::whole(url, name.clone())]
+            } else if piece.type_url == LISTENER && piece.member.is_none() {
+                // Another listener may have taken the address.
+                colliding_listeners(piece, change)
+            } else {
+                Vec::new()
+            };
         // A store can omit secrets, so a removed secret can be missing from both snapshots.
         causes.retain(|cause| change.is_changed(cause) || cause.type_url == SECRET);
         causes
