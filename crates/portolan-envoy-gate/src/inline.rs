@@ -159,18 +159,23 @@ impl Inliner<'_, '_> {
             .is_some_and(is_from_the_same_stream);
         if let Some(config) = found.and_then(|found| found.typed_config) {
             let published = type_of(&config);
-            if source
+            let is_accepted = source
                 .type_urls
                 .iter()
-                .any(|url| full_name(url) == published)
-            {
+                .any(|url| full_name(url) == published);
+            // The delegate of a composite filter can only be discovered.
+            let has_static_form = message
+                .descriptor()
+                .get_field_by_name("typed_config")
+                .is_some();
+            if is_accepted && has_static_form {
                 self.open.push(key);
                 message.clear_field_by_name("config_discovery");
                 message.set_field_by_name("typed_config", Value::Message(reflected(&config)));
                 return Ok(());
             }
             if is_from_this_server {
-                // Envoy compares a default with `type_urls` as it compares a discovered configuration, and so rejects this one.
+                // Envoy validates a default like a discovered configuration, which includes the comparison with `type_urls`.
                 self.open.push(key);
                 source.default_config = Some(config);
             }
