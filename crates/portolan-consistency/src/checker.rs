@@ -20,7 +20,7 @@ use crate::links::{expects_referrers, identified_by, is_missing, is_no_service_n
 use crate::on_demand::OnDemandHosts;
 use crate::report::Store;
 #[cfg(feature = "schema")]
-use crate::schema::no_effect::NoEffectSearch;
+use crate::schema::{discovered::DiscoveredFilters, no_effect::NoEffectSearch};
 use crate::soundness::{adds_soundly, is_worth_a_proof, keeps_soundness, proves_sound};
 #[cfg(feature = "schema")]
 use crate::struct_references::StructReferences;
@@ -47,6 +47,8 @@ pub struct Checker {
     no_effect: NoEffectSearch,
     #[cfg(feature = "schema")]
     grpc_only: GrpcOnly,
+    #[cfg(feature = "schema")]
+    discovered_filters: DiscoveredFilters,
     store: Store,
 }
 
@@ -68,6 +70,8 @@ impl Checker {
             no_effect: NoEffectSearch::default(),
             #[cfg(feature = "schema")]
             grpc_only: GrpcOnly::default(),
+            #[cfg(feature = "schema")]
+            discovered_filters: DiscoveredFilters::default(),
             store: Store::default(),
         }
     }
@@ -114,6 +118,9 @@ impl Checker {
         #[cfg(feature = "schema")]
         self.no_effect
             .update(&changes, next, &self.checks, &mut self.store);
+        #[cfg(feature = "schema")]
+        self.discovered_filters
+            .update(&changes, next, &self.checks, &mut self.store);
         self.check_addresses(&changes);
         self.check_on_demand_hosts(&changes, next);
         let for_domains = self.checks.policy_for_domains();
@@ -123,7 +130,7 @@ impl Checker {
         }
         self.check_external_types(next);
         self.previous = Some(next.clone());
-        self.store.report(self.checks.most_shown)
+        self.store.report(self.checks.most_shown, next)
     }
 
     fn stays_sound(&self, changes: &[EntryChange], next: &Snapshot) -> bool {
@@ -247,6 +254,7 @@ impl Checker {
                 key,
                 severity: Severity::Warning,
                 path: reference.path().to_owned(),
+                places: None,
                 says: format!("there is no such {}", short(reference.target())),
                 remedy: None,
                 is_duplicate_claim: false,
@@ -520,6 +528,7 @@ impl Checker {
                 key,
                 severity,
                 path: path.to_owned(),
+                places: None,
                 says: says.to_owned(),
                 remedy: None,
                 is_duplicate_claim: false,

@@ -26,8 +26,8 @@ use crate::{Checker, FindingKind, Policy, Report, Severity};
 /// assert!(report.is_denied());
 /// assert_eq!(
 ///     report.findings()[0].to_string(),
-///     "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › rds › route_config_name \"r1\": \
-///      there is no such RouteConfiguration",
+///     "Listener \"ingress\" › filter_chains[0] › filters[0] › http_connection_manager › rds › route_config_name \"r1\" \
+///      (filter \"envoy.filters.network.http_connection_manager\"): there is no such RouteConfiguration",
 /// );
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
@@ -60,6 +60,8 @@ pub struct Checks {
     has_advisories: bool,
     #[cfg(feature = "schema")]
     pub(crate) summaries: Arc<crate::schema::no_effect::Summaries>,
+    #[cfg(feature = "schema")]
+    pub(crate) discovered_filters: Arc<crate::schema::discovered::FilterCache>,
     /// All groups share the search, because they share most virtual hosts.
     #[cfg(feature = "explain")]
     pub(crate) shadows: Arc<portolan_explain::ShadowSearch>,
@@ -83,6 +85,8 @@ impl Checks {
             has_advisories: false,
             #[cfg(feature = "schema")]
             summaries: Arc::default(),
+            #[cfg(feature = "schema")]
+            discovered_filters: Arc::default(),
             #[cfg(feature = "explain")]
             shadows: Arc::default(),
         }
@@ -152,7 +156,8 @@ impl Checks {
     /// Default: fields are not validated.
     ///
     /// Fields that gRPC does not read are skipped in a gRPC listener. If a snapshot has only gRPC listeners, and no listener is
-    /// [external](Self::with_external), they are also skipped in its routes, clusters and endpoints.
+    /// [external](Self::with_external), they are also skipped in its routes, clusters and endpoints. In any other snapshot, the fields
+    /// of an API listener outside of an `Any` must follow the schema, because Envoy otherwise rejects all listeners.
     ///
     /// ```
     /// use portolan_consistency::schema::Validator;

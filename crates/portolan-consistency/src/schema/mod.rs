@@ -11,6 +11,8 @@
 //! The rules belong to the API version that `portolan-types` is generated from. For clients with another version,
 //! change the policy of a rule ([`Validator::with_rule`]) or of a field ([`Validator::with_place`]).
 
+mod cache;
+pub(crate) mod discovered;
 #[rustfmt::skip]
 #[allow(
     clippy::all,
@@ -22,6 +24,7 @@ pub(crate) mod grpc_fields;
 mod location;
 mod mark;
 mod messages;
+mod nested;
 pub(crate) mod no_effect;
 mod plan;
 mod re2;

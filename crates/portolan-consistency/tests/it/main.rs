@@ -2,11 +2,14 @@
 
 mod again;
 mod declared;
+mod discovered;
 mod domains;
+mod dual_stack;
 mod grpc_only;
 mod jwks_urls;
 mod kinds;
 mod no_effect;
+mod places;
 mod references;
 mod schema;
 mod structure;
