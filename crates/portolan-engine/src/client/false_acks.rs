@@ -1,6 +1,6 @@
 //! Tracks the resources whose ACK proves nothing, for a client that skips a resource if its bytes equal the last ones it received.
 //!
-//! Envoy does so with secrets and extension configurations, even if it NACKed these bytes. It then keeps its previous version, or
+//! Envoy does so with secrets and extension configurations, even if it failed to load these bytes. It then keeps its previous version, or
 //! has none. Suppose the secret `b` has a wrong key:
 //!
 //! | response | answer | counts as NACKed |
@@ -35,7 +35,9 @@ pub(crate) struct FalseAcks {
     /// Resources that were NACKed alone, and are no longer published. They count as NACKed again if the same version returns, as in
     /// the quarantine's search, because the client still has these bytes as its last ones.
     withdrawn: VecDeque<(Name, Version)>,
-    /// The limit of `sent`, `nacks` and `withdrawn`.
+    /// The NACKs that a publication has ended. Each member stays until the client ACKs another version of it.
+    ended: VecDeque<RememberedNack>,
+    /// The limit of `sent`, `nacks`, `withdrawn` and `ended`.
     max: usize,
 }
 
@@ -47,6 +49,7 @@ impl FalseAcks {
             unmarked: BTreeSet::new(),
             unresolved: Vec::new(),
             withdrawn: VecDeque::new(),
+            ended: VecDeque::new(),
             max,
         }
     }
@@ -57,6 +60,26 @@ impl FalseAcks {
         }
         self.sent.push_back((nonce, resources.clone()));
         self.sent.drain(..self.sent.len().saturating_sub(self.max));
+    }
+
+    /// Takes the NACKed resources of which a response has another version. Call it for an ACK, before [`acked`](Self::acked).
+    pub(crate) fn take_corrected(&mut self, nonce: Nonce) -> BTreeSet<Name> {
+        let mut corrected = BTreeSet::new();
+        let Some((_, resources)) = self.sent.iter().find(|(sent, _)| *sent == nonce) else {
+            return corrected;
+        };
+        // A NACK that arrived after the correction was sent may not have ended yet.
+        for (name, member) in self.nacks.iter().chain(&self.ended).flatten() {
+            let acked = resources.get(name);
+            if acked.is_some_and(|acked| *acked.version() != member.version) {
+                corrected.insert(name.clone());
+            }
+        }
+        self.ended.retain_mut(|nack| {
+            nack.retain(|name, _| !corrected.contains(name));
+            !nack.is_empty()
+        });
+        corrected
     }
 
     /// Clears the resources of an ACKed response that the client has validated anew.
@@ -120,13 +143,19 @@ impl FalseAcks {
         for nack in core::mem::take(&mut self.nacks) {
             if is_still_needed(&nack, set, subscription) {
                 self.nacks.push_back(nack);
-            } else if nack.len() == 1
-                && let Some((name, member)) = nack.into_iter().next()
+                continue;
+            }
+            if nack.len() == 1
+                && let Some((name, member)) = nack.first_key_value()
                 && member.is_skipped
             {
-                self.withdrawn.push_back((name, member.version));
+                self.withdrawn
+                    .push_back((name.clone(), member.version.clone()));
             }
+            self.ended.push_back(nack);
         }
+        self.ended
+            .drain(..self.ended.len().saturating_sub(self.max));
         self.review_withdrawn(set, subscription);
     }
 
@@ -152,15 +181,24 @@ impl FalseAcks {
     fn resolve_marks(&mut self, set: &ResourceSet, subscription: &Subscription) {
         let marks = core::mem::take(&mut self.unresolved);
         let subscribed = set.iter().filter(|resource| subscription.covers(resource));
-        let resolved = resolve(&marks, subscribed);
+        let resolved = resolve(&marks, subscribed.clone());
         let mut reported = Vec::new();
+        let mut has_ended = false;
         for (mark, nack) in marks.into_iter().zip(resolved) {
             if let Some(nack) = nack {
                 reported.push(nack);
             } else if set.has_pending() {
                 // The missing member may be a resource whose lookup has not ended.
                 self.unresolved.push(mark);
+            } else {
+                has_ended = true;
             }
+        }
+        if has_ended {
+            // A mark has only hashes, so any resource can be the corrected one.
+            let unknown = NackedVersion::skipped(Version::from(""));
+            let members = subscribed.map(|resource| (resource.name().clone(), unknown.clone()));
+            self.ended.push_back(members.collect());
         }
         self.add_reported(reported);
     }

@@ -5,7 +5,7 @@
 //! | the resources that the client has | `delivered`, `substitutes`; their expiry: `ttl`, `leases` |
 //! | the replies that it waits for | `pending_replies`, `early_replies`, `empty_replies`, `config_source_resends` |
 //! | responses without an ACK | `in_flight`, `response_names`, `read_progress`, `pacing` |
-//! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`, `confirmations`; the search for the invalid one: `suspects` |
+//! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`, `repairs`, `confirmations`; the search for the invalid one: `suspects` |
 //! | ACKs that prove nothing | `false_acks`, `remembered_nack`; across servers: `nack_marks` |
 //! | the versions that a reconnecting client is trusted with | `reconnect`, `expected_reports` |
 //! | the resources that it keeps during lookups | `undecided` |
@@ -29,6 +29,7 @@ mod pending_replies;
 mod read_progress;
 mod reconnect;
 mod remembered_nack;
+mod repairs;
 mod response_names;
 mod substitutes;
 mod suspects;

@@ -8,6 +8,7 @@ use super::confirmations::Confirmations;
 use super::false_acks::FalseAcks;
 use super::nack_causes::NackCauses;
 use super::nack_retry::NackRetry;
+use super::repairs::Corrections;
 use super::substitutes::Substitutes;
 use super::suspects::Suspects;
 use crate::client::ResponseNames;
@@ -25,6 +26,8 @@ pub(crate) struct NackedResources {
     /// Only after a delta Envoy has NACKed clusters or listeners.
     pub(crate) confirmations: Option<Box<Confirmations>>,
     pub(crate) retry: NackRetry,
+    /// Only after the client has ACKed a corrected resource of another type.
+    pub(crate) corrections: Option<Box<Corrections>>,
     pub(crate) causes: NackCauses,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
     /// includes late NACKs and removed resources.
@@ -45,6 +48,7 @@ impl NackedResources {
             false_acks: None,
             confirmations: None,
             retry: NackRetry::default(),
+            corrections: None,
             causes: NackCauses::default(),
             unreplaced: NackedBatches::new(max_batches),
             applied: None,

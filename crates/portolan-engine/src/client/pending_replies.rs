@@ -47,6 +47,9 @@ pub(crate) enum ReplyReason {
     OtherIdentifiers,
     /// The client NACKed it, and it is sent once more. There is no reply if it does not exist.
     NackRetry,
+    /// The client NACKed it, and the cause may have been [repaired](super::repairs) since. The reply has the resource or its
+    /// removal.
+    Repair,
     /// A resource that refers to it was sent (C-260). There is no reply if it does not exist.
     Resend,
     /// The name is the prefix of the virtual hosts of a route configuration that was sent. The reply has these hosts, or else
@@ -169,7 +172,10 @@ impl PendingReplies {
     pub(crate) fn add(&mut self, name: Name, reason: ReplyReason) {
         let is_resend = matches!(
             reason,
-            ReplyReason::NackRetry | ReplyReason::Resend | ReplyReason::NewWatcher
+            ReplyReason::NackRetry
+                | ReplyReason::Repair
+                | ReplyReason::Resend
+                | ReplyReason::NewWatcher
         );
         match self.names.entry(name) {
             Entry::Vacant(entry) => {

@@ -17,6 +17,12 @@ pub(super) const INTERNAL: i32 = 13;
 const SKIPPED: &str = "Envoy NACKed this version earlier, and does not load it again";
 /// The errors of Envoy's unified mux for a SotW response that lacks a secret or an extension configuration.
 const LACKING: [&str; 2] = ["Missing SDS resources", "Unexpected number of resources"];
+/// Envoy's errors for an extension configuration that does not fit a listener. It finds them before it keeps the bytes.
+const MISFITS: [&str; 3] = [
+    "Error: filter config has type URL ",
+    "Error: terminal filter named ",
+    "Error: non-terminal filter named ",
+];
 
 impl Client {
     /// Notes the answer to a response. An empty nonce answers none.
@@ -28,8 +34,11 @@ impl Client {
         let max_message = self.stream.config.limits().nack_text();
         let variant = self.stream.variant;
         let confirms = self.stream.confirms;
-        let state = &mut self.types[at];
         let nonce = Nonce::parse(text);
+        if let (Some(nonce), None) = (nonce, &error) {
+            self.note_corrections(at, nonce);
+        }
+        let state = &mut self.types[at];
         let mut answered = None;
         if let Some(nonce) = nonce {
             if state.confirmation_answered(nonce, error.as_ref()) {
@@ -189,7 +198,7 @@ impl TypeState {
         if error.is_none() {
             false_acks.acked(nonce);
         }
-        let is_invalid = error.is_some_and(|error| !is_about_lacking_resource(error));
+        let is_invalid = error.is_some_and(may_be_skipped_after);
         let acked = &self.nacked.substitutes;
         false_acks.answered(nonce, |resource| is_invalid && !acked.has_acked(resource));
         if is_complete {
@@ -310,6 +319,11 @@ impl TypeState {
         } else if may_collide {
             self.nacked.batches.join(&nacked.names);
         } else {
+            let is_overtaken = nacked.names.len() < all;
+            let names_no_resource = !text.is_envoy_list() && !text.is_from_reader();
+            if is_overtaken && names_no_resource {
+                self.repair(nacked.names.names());
+            }
             self.nacked.batches.add(nacked.names);
         }
         Some(nacked.id)
@@ -363,8 +377,10 @@ impl TypeState {
     }
 }
 
-/// Whether a NACK concerns a resource that the response lacks, so that those in the response may all be valid.
-fn is_about_lacking_resource(error: &ErrorDetail) -> bool {
+/// Whether the client may have kept the bytes of an invalid resource after this error, so that it would ACK them next time.
+fn may_be_skipped_after(error: &ErrorDetail) -> bool {
     let original = String::from_utf8_lossy(error.original());
-    LACKING.iter().any(|text| original.contains(text))
+    let is_about_lacking_resource = LACKING.iter().any(|text| original.contains(text));
+    let is_misfit = MISFITS.iter().any(|text| original.starts_with(text));
+    !is_about_lacking_resource && !is_misfit
 }

@@ -71,7 +71,10 @@ fn needs_reply(state: &TypeState, set: &ResourceSet) -> bool {
     let is_due = |reason| {
         matches!(
             reason,
-            ReplyReason::Subscribed | ReplyReason::Delayed | ReplyReason::NackRetry
+            ReplyReason::Subscribed
+                | ReplyReason::Delayed
+                | ReplyReason::NackRetry
+                | ReplyReason::Repair
         )
     };
     let mut due = replies.names().iter().filter(|(_, why)| is_due(**why));

@@ -6,5 +6,6 @@ mod invalid_resources;
 mod late;
 mod nonces;
 mod reader;
+mod repairs;
 mod reports;
 mod retry;

@@ -115,10 +115,19 @@ fn a_nack_of_an_older_response_does_not_affect_a_listener_that_was_re_sent() {
     pair.client
         .answer(&LISTENER, "1", Some(ErrorDetail::new(13, "no")));
     pair.drive();
-    pair.skip();
-    source.put([fixture::listener("a", "d")]);
+    expect_only_a_again(&source, &mut pair);
+}
+
+/// Only `a` counts as NACKed, so neither its re-send nor its next version includes another listener.
+fn expect_only_a_again(source: &TestSource, pair: &mut Pair<PlainClient>) {
+    let last = pair.transcript().lines().last();
+    assert_eq!(last.map(String::as_str), Some("< LDS n3 [a]"));
+    pair.client.nack(&LISTENER);
     pair.drive();
-    pair.expect(["< LDS n3 [a@2]"]);
+    pair.skip();
+    source.put([fixture::listener("a", "d").revision(2)]);
+    pair.drive();
+    pair.expect(["< LDS n4 [a@2]"]);
 }
 
 #[test]
@@ -307,8 +316,5 @@ fn two_nacks_in_reverse_order_affect_only_the_last_response_of_each_listener() {
         pair.client.answer(&LISTENER, nonce, Some(error));
     }
     pair.drive();
-    pair.skip();
-    source.put([fixture::listener("a", "d").revision(2)]);
-    pair.drive();
-    pair.expect(["< LDS n3 [a@2]"]);
+    expect_only_a_again(&source, &mut pair);
 }

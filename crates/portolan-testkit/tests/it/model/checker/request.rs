@@ -276,9 +276,13 @@ impl Checker {
             let mut touched = std::mem::take(&mut sent.touched);
             let count = touched.len();
             touched.retain(|number, _| ty.last_response.get(number) == Some(&nonce));
-            match KINDS[at].stops {
-                true => ty.isolate(&touched, count),
-                false => ty.reject(touched, self.rules.max_unacked),
+            if KINDS[at].stops {
+                ty.isolate(&touched, count);
+            } else {
+                if touched.len() < count {
+                    ty.require_rest(&touched);
+                }
+                ty.reject(touched, self.rules.max_unacked);
             }
         }
         ty.drop_acked();

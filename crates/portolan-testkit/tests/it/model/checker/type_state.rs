@@ -175,6 +175,16 @@ impl TypeState {
             });
     }
 
+    /// A later response may have replaced the invalid resource of a NACKed one, so the client needs the rest again (C-197).
+    pub(super) fn require_rest(&mut self, rest: &Touched) {
+        for number in rest.keys() {
+            if self.subscription.covers_name(*number) {
+                self.allowed.insert(*number);
+                self.required.entry(*number).or_insert(Required::Resent);
+            }
+        }
+    }
+
     pub(super) fn reject(&mut self, touched: Touched, max: usize) {
         if !touched.is_empty() {
             let cleared = BTreeSet::new();
