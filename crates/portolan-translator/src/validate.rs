@@ -7,6 +7,7 @@ use std::time::Duration;
 use portolan_core::GroupKey;
 use tokio::time::{Instant, timeout};
 
+use crate::deletion_guard::remedy::Remedy;
 use crate::stages::{Judgement, Stages, TranslationProgress};
 use crate::{Closed, Outcome, PublishError, PublishReport, Publisher, Reports, Revision};
 
@@ -29,6 +30,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: 'static> Publisher<M, G, D> {
     ///
     /// Each report has the outcome [`Valid`](Outcome::Valid), the findings of the checks, and the difference from the
     /// published snapshot. Observers, metrics and the fleet page are not affected.
+    ///
+    /// **Omit the groups that you mean to delete.** Unlike `publish`, a validation fails if the translator returns
+    /// [`NoSuchGroup`](crate::NoSuchGroup), because a half-loaded model looks the same.
     ///
     /// The groups are translated one after the other, each within the deadline of the loop. After a timeout, the
     /// remaining groups are [not tried](Outcome::NotTried). The loop can translate the same group at the same time.
@@ -83,6 +87,9 @@ async fn try_group<M: Send + Sync + 'static, G: GroupKey, D: 'static>(
             repairs: verdict.repairs,
             ..without_verdict(match verdict.judgement {
                 Judgement::Publish(_) | Judgement::Unchanged(_) => Outcome::Valid,
+                Judgement::Denied(denied) if denied.deletion().is_some() => {
+                    Outcome::Denied(Remedy::Allow.replace_in(denied.error))
+                }
                 Judgement::Denied(denied) => Outcome::Denied(denied.error),
                 Judgement::Failed(error) => Outcome::TranslateFailed(error),
             })

@@ -5,6 +5,7 @@ use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_core::{Name, Resource, TypeUrl};
 
 use crate::Proposal;
+use crate::deletion_guard::remedy::Remedy;
 use crate::endpoint_list::ENDPOINT_LIST;
 
 /// `ClusterLoadAssignment.endpoints`.
@@ -20,12 +21,14 @@ const ENTRIES: u32 = 1;
 /// [reason](crate::GateError::reason) why the snapshot was not published.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "loss of endpoints denied: {}; to publish it, call `Publisher::confirm_deletion`",
-    self.summary()
+    "loss of endpoints denied: {}{}",
+    self.summary(),
+    self.remedy.advice("; to publish it, call `Publisher::confirm_deletion`")
 )]
 pub struct EndpointLoss {
     held: usize,
     lost: usize,
+    pub(super) remedy: Remedy,
 }
 
 impl EndpointLoss {
@@ -48,7 +51,8 @@ impl EndpointLoss {
                 return None;
             }
         }
-        (held >= floor).then_some(Self { held, lost })
+        let remedy = Remedy::Confirm;
+        (held >= floor).then_some(Self { held, lost, remedy })
     }
 
     /// The number of published endpoints, in all clusters of the group.

@@ -314,8 +314,8 @@ mod tests {
         assert_eq!(denial(old(), [server(0..1), table("a", 50..52)]), None);
         assert_eq!(denial(old(), [server(0..40), table("a", 0..0)]), None);
         let text = denial(old(), [server(0..1), table("a", 50..51)]).unwrap();
-        let expected = "deletes 2 of 3 envoy.config.route.v3.VirtualHost (m51, m52); to publish";
-        assert!(text.contains(expected), "{text}");
+        let expected = "deletes 2 of 3 envoy.config.route.v3.VirtualHost (m51, m52)";
+        assert!(text.ends_with(expected), "{text}");
     }
 
     #[test]

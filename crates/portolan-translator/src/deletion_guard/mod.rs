@@ -4,6 +4,7 @@ pub(crate) mod confirm;
 pub(crate) mod endpoint_loss;
 mod grpc_servers;
 pub(crate) mod member_loss;
+pub(crate) mod remedy;
 pub(crate) mod shared;
 
 use std::any::Any;
@@ -16,6 +17,7 @@ use portolan_core::{Name, Resource, TypeUrl};
 
 use crate::deletion_guard::grpc_servers::{Counted, is_server_listener};
 use crate::deletion_guard::member_loss::MemberKind;
+use crate::deletion_guard::remedy::Remedy;
 use crate::report::difference::Difference;
 use crate::{DeletionId, EndpointLoss, Gate, GateError, Names, Proposal};
 
@@ -150,7 +152,8 @@ impl MassDeletionGuard {
         let error = if losses.is_empty() {
             GateError::new(endpoint_loss?)
         } else {
-            GateError::new(MassDeletion { losses })
+            let remedy = Remedy::Confirm;
+            GateError::new(MassDeletion { losses, remedy })
         };
         for difference in differences {
             self.identify_loss(difference, &mut id);
@@ -321,7 +324,7 @@ impl Default for MassDeletionGuard {
 impl<G> Gate<G> for MassDeletionGuard {
     fn check(&self, proposal: &Proposal<'_, G>) -> Result<(), GateError> {
         self.denial_for(&(), proposal)
-            .map_or(Ok(()), |(error, _)| Err(error))
+            .map_or(Ok(()), |(error, _)| Err(Remedy::None.replace_in(error)))
     }
 }
 
@@ -329,11 +332,15 @@ impl<G> Gate<G> for MassDeletionGuard {
 /// published.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "mass deletion denied: {}; to publish it, call `Publisher::confirm_deletion`, or update the model again with `Change::allow_mass_deletion`",
-    self.summary()
+    "mass deletion denied: {}{}",
+    self.summary(),
+    self.remedy.advice(
+        "; to publish it, call `Publisher::confirm_deletion`, or update the model again with `Change::allow_mass_deletion`"
+    )
 )]
 pub struct MassDeletion {
     losses: Vec<Loss>,
+    remedy: Remedy,
 }
 
 impl MassDeletion {

@@ -1,0 +1,40 @@
+//! The advice at the end of the guard's errors. It must name only calls that would work.
+
+use crate::{EndpointLoss, GateError, MassDeletion};
+
+/// How the caller can publish a denied deletion.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Remedy {
+    /// The loop has recorded the denial, so the caller can confirm it.
+    Confirm,
+    /// A validation records nothing, so only a new update can allow the deletion.
+    Allow,
+    /// The program has added the guard as an ordinary gate, which no call overrides.
+    None,
+}
+
+impl Remedy {
+    /// Changes the advice in an error of the guard. Returns other errors unchanged.
+    pub(crate) fn replace_in(self, error: GateError) -> GateError {
+        if let Some(deletion) = error.reason().downcast_ref::<MassDeletion>() {
+            let mut deletion = deletion.clone();
+            deletion.remedy = self;
+            return GateError::new(deletion);
+        }
+        if let Some(loss) = error.reason().downcast_ref::<EndpointLoss>() {
+            let mut loss = loss.clone();
+            loss.remedy = self;
+            return GateError::new(loss);
+        }
+        error
+    }
+
+    /// The end of the message. `confirm` is the error's text for [`Confirm`](Self::Confirm).
+    pub(super) fn advice(self, confirm: &'static str) -> &'static str {
+        match self {
+            Self::Confirm => confirm,
+            Self::Allow => "; to publish it, update the model with `Change::allow_mass_deletion`",
+            Self::None => "",
+        }
+    }
+}
