@@ -1,4 +1,4 @@
-//! The log lines for hooks that panic or hang, and for dropped handles.
+//! The log lines for hooks that panic or hang, for dropped handles, and for departed groups.
 //!
 //! These tests are a separate program, because they need a global subscriber and share the log limits of their process.
 
@@ -296,4 +296,27 @@ mod steering {
         );
         assert_eq!(count(&["ERROR", "a health check panicked"]), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denied_group_stops_asking_for_a_confirmation_after_its_linger_time() {
+    fn optional(port: &u16, group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+        match port {
+            0 => Ok(()),
+            _ => translate(port, group, out),
+        }
+    }
+    record_log();
+    let plane = ControlPlane::builder(NodeCluster::default(), optional).start();
+    let pod = "departed-pod".to_owned();
+    plane.publisher().serve_group(&pod);
+    plane.publish(80).await.unwrap();
+    plane.publish(0).await.unwrap_err();
+    assert_eq!(count(&["WARN", &pod, "confirm_deletion"]), 1);
+
+    plane.publisher().release_group(&pod);
+    // The log would repeat the cause after a minute.
+    sleep(120 * SECOND).await;
+    plane.publish(0).await.unwrap();
+    assert_eq!(count(&["WARN", &pod]), 1);
 }

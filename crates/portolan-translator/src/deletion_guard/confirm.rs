@@ -33,7 +33,7 @@ pub enum ConfirmError {
 }
 
 impl<M, G: GroupKey, D> Publisher<M, G, D> {
-    /// Publishes the model that the [guard](crate::MassDeletionGuard) denied for a group, and waits for the result.
+    /// Publishes the model that the [guard](crate::MassDeletionGuard) denied for a group, and waits for that group's result.
     ///
     /// The call needs no model, so it also works with [`follow`](Self::follow) and after a restart with a store. It
     /// confirms only the deletion in the group's [last report](Self::last_report), and only once. The other gates still
@@ -70,12 +70,11 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         if denied != id {
             return Err(ConfirmError::OtherDeletion(report));
         }
-        let revision = self.repeat_confirmed(group, id)?;
-        self.flush().await?;
-        if self.has_published(group, revision) {
+        let report = self.repeat_confirmed(group, id).await?;
+        let report = report.ok_or(ConfirmError::UnknownGroup)?;
+        if report.is_current() {
             return Ok(());
         }
-        let report = self.last_report(group).ok_or(ConfirmError::UnknownGroup)?;
         Err(match report.deletion {
             Some(denied) if denied != id => ConfirmError::OtherDeletion(report),
             _ => ConfirmError::NotPublished(report),

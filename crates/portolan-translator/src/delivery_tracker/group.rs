@@ -153,6 +153,10 @@ impl Group {
         self.waits.begin(number, node_ids, pending, &self.streams)
     }
 
+    pub(crate) fn nodes_of_wait(&self, number: u64) -> impl Iterator<Item = &Arc<str>> {
+        self.waits.nodes(number)
+    }
+
     pub(crate) fn set_target(&mut self, number: u64, target: Target) {
         self.waits.set_target(number, target, &self.streams);
     }

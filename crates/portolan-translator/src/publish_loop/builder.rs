@@ -218,8 +218,9 @@ impl<M, G: GroupKey, D> PublishLoopBuilder<M, G, D> {
     ///
     /// Then the loop deletes the group's snapshot from the cache. Clients choose their groups, so unused groups must
     /// not accumulate. If a gate denied the newest translation of the group, or if it timed out, the loop keeps the last
-    /// known good snapshot until a translation succeeds, because it could not build this snapshot again. A group whose own
-    /// function fails is deleted like any other, because its workload may no longer exist.
+    /// known good snapshot until a translation succeeds, because it could not build this snapshot again. Such a group fails
+    /// only the calls that [name it](crate::Change::in_groups). A group whose own function fails is deleted like any other, because
+    /// its workload may no longer exist.
     /// [Registered](crate::Publisher::serve_group) groups stay.
     pub fn with_linger(mut self, linger: Duration) -> Self {
         self.config.linger = linger;

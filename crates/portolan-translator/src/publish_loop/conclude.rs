@@ -45,6 +45,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         self.conclude_parts(&job.group, assembly, &mut report);
         let translate = progress.translate_time(ended.took);
         report.extent = progress.extent();
+        report.is_departed = self.jobs().schedule.is_unused(&job.group);
         report.times = StageTimes {
             wait: ended.started.saturating_sub(job.since),
             translate,
@@ -175,6 +176,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         crate::status::metrics::count(&report.outcome);
         self.parts.board.reported(group, report, || name().into());
         self.parts.reports.insert(group, Arc::clone(report));
+        self.scoped_flushes.reported(group, report);
         for observer in &self.parts.observers {
             if let Err(message) = catch_panic(|| observer.reported(group, report)) {
                 self.log.panicked(now, "a publish observer", &message);
@@ -185,6 +187,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     pub(super) fn forget(&mut self, forgotten: &Forgotten<G>) {
         let Forgotten { group, published } = forgotten;
         self.parts.reports.remove(group);
+        self.scoped_flushes.forget(group);
         self.parts.board.forget(group);
         self.parts.stages.consistency.forget(group);
         self.untracked.remove(group);

@@ -86,6 +86,14 @@ impl ReportLog {
                 );
             }
             Outcome::NoSuchGroup => self.ended(now, revision, group),
+            // The status omits this group too, so an operator could not act on a warning.
+            _ if report.is_departed => {
+                tracing::debug!(
+                    group = group(),
+                    revision,
+                    "not published for a group whose nodes have left"
+                );
+            }
             _ => self.not_published(now, report, group, has_snapshot),
         }
     }

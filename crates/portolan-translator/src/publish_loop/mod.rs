@@ -10,7 +10,8 @@
 //! - Only this task writes to the cache. A thread that passed its deadline cannot be stopped, but it cannot publish either.
 //! - The publications of a group follow the order of the models. A group has one job at a time, and the result of an overdue
 //!   job only counts if no other job has followed.
-//! - Each call of `flush` returns. It waits for an attempt, not for a success, and each job ends at its deadline at the latest.
+//! - Each flush returns, whether it covers all groups or some. It waits for an attempt, not for a success, and each job ends at its
+//!   deadline at the latest.
 
 mod builder;
 mod conclude;
@@ -44,6 +45,7 @@ use crate::deletion_guard::shared::LentGuard;
 use crate::group_watch::GroupChange;
 use crate::publish_loop::config::Config;
 use crate::publisher::flushes::Flushes;
+use crate::publisher::scoped_flushes::{ScopedFlush, ScopedFlushes};
 use crate::publisher::{Inbox, LastReports};
 use crate::stages::Stages;
 use crate::status::Board;
@@ -146,6 +148,7 @@ struct Running<M, G: GroupKey, D> {
     debounce: Debounce,
     workers: Workers<M, G, D>,
     flushes: Flushes<G>,
+    scoped_flushes: ScopedFlushes<G>,
     /// The flush for the watches with rows. Its number is a revision.
     watch_flush: Flushes<G>,
     log: ReportLog,
@@ -180,6 +183,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             debounce: Debounce::new(config.debounce.clone().unwrap_or_default()),
             workers: Workers::new(config, Arc::clone(&parts.stages), epoch),
             flushes: Flushes::new(),
+            scoped_flushes: ScopedFlushes::new(),
             watch_flush: Flushes::new(),
             log: ReportLog::default(),
             refresh_at: None,
@@ -201,9 +205,9 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
             self.retry_groups();
             self.repeat_denied_groups();
             if self.phase != Phase::Draining {
-                let flushes = self.take_updates();
+                let (flushes, scoped_flushes) = self.take_updates();
                 self.take_groups();
-                self.take_flushes(flushes);
+                self.take_flushes(flushes, scoped_flushes);
                 self.release();
             }
             self.update_kept_model();
@@ -268,13 +272,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         }
     }
 
-    /// Reads the updates, and returns how often `flush` was called before.
-    fn take_updates(&mut self) -> u64 {
+    /// Reads the updates, and returns how often `flush` was called before, and the new calls for single groups.
+    fn take_updates(&mut self) -> (u64, Vec<ScopedFlush<G>>) {
         // One lock covers the model, its changes and the flushes. Otherwise a job could translate a change from an older model,
         // and the group would count as current without it.
         let inbox = self.parts.inbox_reader.borrow_and_update();
         let revision = inbox.revision;
         let flushes = inbox.flushes;
+        let scoped_flushes = inbox.take_scoped_flushes();
         let mut pending_changes = inbox.take_changes();
         let replaced = std::mem::replace(&mut self.model, inbox.model.clone());
         drop(inbox);
@@ -306,15 +311,20 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         if is_urgent && let Some(since) = self.debounce.run_now(now) {
             self.jobs().schedule.release(since);
         }
-        flushes
+        (flushes, scoped_flushes)
     }
 
     /// Must be called after the updates and groups were read: a flush waits for all that precede it.
-    fn take_flushes(&mut self, flushes: u64) {
+    fn take_flushes(&mut self, flushes: u64, scoped_flushes: Vec<ScopedFlush<G>>) {
         if flushes > self.flushes_seen {
             self.flushes_seen = flushes;
             let behind = self.jobs().schedule.behind();
             self.flushes.called(flushes, behind);
+        }
+        for flush in scoped_flushes {
+            let jobs = self.workers.jobs();
+            self.scoped_flushes
+                .called(flush, |group| jobs.schedule.awaited(group));
         }
     }
 
@@ -325,6 +335,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         if let Some(number) = settled {
             self.parts.settled.send_replace(number);
         }
+        self.scoped_flushes.settle();
     }
 
     fn take_groups(&mut self) {

@@ -71,6 +71,7 @@ impl<G: GroupKey, D> Change<G, D> {
     /// Limits the change to these groups. Default: all groups.
     ///
     /// The loop ignores groups that it does not know. They get the newest model when their first node connects.
+    /// [`publish_with`](crate::Publisher::publish_with) then neither waits for unaffected groups nor returns their errors.
     pub fn in_groups(mut self, groups: impl IntoIterator<Item = G>) -> Self {
         self.groups.get_or_insert_default().extend(groups);
         self

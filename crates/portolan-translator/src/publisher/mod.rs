@@ -4,27 +4,28 @@ pub(crate) mod change;
 pub(crate) mod error;
 pub(crate) mod flushes;
 pub(crate) mod pending_changes;
+pub(crate) mod scoped_flushes;
+mod wait;
 pub(crate) mod wait_result;
+mod wait_summary;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::time::Duration;
 
 use portolan_core::internal::{lock, unpoisoned};
 use portolan_core::{Generation, GroupKey};
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{oneshot, watch};
 
-use crate::delivery_tracker::{DeliveryTracker, Wait};
+use crate::delivery_tracker::DeliveryTracker;
 use crate::group_watch::Registrar;
 use crate::publisher::pending_changes::PendingChanges;
+use crate::publisher::scoped_flushes::{AwaitedReports, ScopedFlush};
 use crate::stages::Stages;
 use crate::status::Board;
 use crate::{
-    Change, Closed, DeletionId, GroupRollout, PublishError, PublishReport, PublishStatus,
-    Publishing, Reports, Revision, Rollout, WaitError, WaitScope,
+    Change, Closed, DeletionId, PublishError, PublishReport, PublishStatus, Reports, Revision,
 };
 
 /// Passes each new version of your data, the *model*, to the control plane.
@@ -129,30 +130,70 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     /// # Errors
     /// Returns [`PublishError::NotPublished`] if the translator failed or a gate denied the snapshot, for at least one
     /// group. Such a group keeps its last known good snapshot, except for
-    /// [endpoints and secrets](crate::PastDenial). Returns [`PublishError::Closed`] if the loop has ended.
+    /// [endpoints and secrets](crate::PastDenial). A group that has had no nodes for the
+    /// [linger time](crate::PublishLoopBuilder::with_linger) causes no error unless it is registered. Returns
+    /// [`PublishError::Closed`] if the loop has ended.
     pub async fn publish(&self, model: impl Into<Arc<M>>) -> Result<Reports<G>, PublishError<G>> {
         self.publish_with(model, Change::config()).await
     }
 
     /// Like [`publish`](Self::publish), with a description of the change. A narrower change costs less to translate.
-    /// The reports contain only the groups that the change affects.
+    ///
+    /// If the change [names groups](Change::in_groups), the call waits for and reports only the groups that it affects:
+    ///
+    /// - the named groups
+    /// - all groups, if this is the first model
+    /// - with a [tracked](crate::tracked) translator, the groups that are known to read a key that this call changes
+    ///
+    /// The call does not wait for earlier updates of other groups; [`flush`](Self::flush) does. All groups share the debounce and
+    /// the [threads](crate::PublishLoopBuilder::with_concurrency).
     ///
     /// # Errors
-    /// Like [`publish`](Self::publish).
+    /// Like [`publish`](Self::publish). A named group causes an error even if its nodes have left.
     pub async fn publish_with(
         &self,
         model: impl Into<Arc<M>>,
         change: Change<G, D>,
     ) -> Result<Reports<G>, PublishError<G>> {
-        let revision = self.update_with(model, change.awaited())?;
-        self.reports_since(revision).await
+        let Some(named) = change.groups.clone() else {
+            let revision = self.update_with(model, change.awaited())?;
+            return self.reports_since(revision).await;
+        };
+        let (revision, reply) = self.update_in_groups(model.into(), change.awaited(), &named)?;
+        let reports = match reply {
+            Some(reply) => Reports::new(self.awaited_reports(reply).await?.into_iter().collect()),
+            None => self.flush().await?,
+        };
+        reports.for_call(revision, &named).into_result()
     }
 
     pub(crate) async fn reports_since(
         &self,
         revision: Revision,
     ) -> Result<Reports<G>, PublishError<G>> {
-        self.flush().await?.since(revision).into_result()
+        let reports = self.flush().await?;
+        reports.for_call(revision, &BTreeSet::new()).into_result()
+    }
+
+    /// Replaces the model, and starts a flush of the groups that this affects. Returns no reply if it affects all groups.
+    fn update_in_groups(
+        &self,
+        model: Arc<M>,
+        change: Change<G, D>,
+        named: &BTreeSet<G>,
+    ) -> Result<(Revision, Option<Reply<G>>), Closed> {
+        let _writing = self.lock_model();
+        let previous = self.inbox.borrow().model.clone();
+        let Some(previous) = previous else {
+            return Ok((self.replace_model(model, change, None)?, None));
+        };
+        let mut affected = named.clone();
+        // The loop cannot find these groups, because it sees this change merged with those of other callers.
+        if let Some(tracking) = &self.stages().ok_or(Closed)?.tracking {
+            affected.extend(tracking.readers_of_difference(&previous, &model));
+        }
+        let (flush, reply) = ScopedFlush::new(affected.into_iter().collect());
+        Ok((self.replace_model(model, change, Some(flush))?, Some(reply)))
     }
 
     /// Replaces the model without waiting for the result. The call does not block, and there is no queue: if models arrive faster than the loop
@@ -175,17 +216,19 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     ) -> Result<Revision, Closed> {
         let model = model.into();
         let _writing = self.lock_model();
-        self.replace_model(model, change)
+        self.replace_model(model, change, None)
     }
 
     pub(crate) fn lock_model(&self) -> MutexGuard<'_, ()> {
         lock(&self.writing)
     }
 
+    /// The loop reads `flush` together with the model, so the flush gets the report of each job for the change.
     pub(crate) fn replace_model(
         &self,
         model: Arc<M>,
         change: Change<G, D>,
+        flush: Option<ScopedFlush<G>>,
     ) -> Result<Revision, Closed> {
         if self.inbox.is_closed() {
             return Err(Closed);
@@ -195,6 +238,7 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         self.inbox.send_modify(|inbox| {
             revision = inbox.next_revision();
             inbox.changes().add(change, revision, self.max_details);
+            inbox.scoped_flushes().extend(flush);
             // The old model may be large, so it is dropped after the lock is released.
             replaced = inbox.model.replace(model);
         });
@@ -202,22 +246,24 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         Ok(revision)
     }
 
-    /// Lets the loop translate the newest model again for one group, with a confirmation.
-    pub(crate) fn repeat_confirmed(&self, group: &G, id: DeletionId) -> Result<Revision, Closed> {
+    /// Translates the newest model again for one group, with a confirmation. Returns the report, or `None` if the loop has
+    /// forgotten the group first.
+    pub(crate) async fn repeat_confirmed(
+        &self,
+        group: &G,
+        id: DeletionId,
+    ) -> Result<Option<Arc<PublishReport>>, Closed> {
         if self.inbox.is_closed() {
             return Err(Closed);
         }
-        let mut revision = Revision::NONE;
+        let (flush, reply) = ScopedFlush::new(vec![group.clone()]);
         self.inbox.send_modify(|inbox| {
-            revision = inbox.next_revision();
+            let revision = inbox.next_revision();
             inbox.changes().confirm(group, id, revision);
+            inbox.scoped_flushes().push(flush);
         });
-        Ok(revision)
-    }
-
-    /// Whether the publication of a group contains all changes up to `revision`.
-    pub(crate) fn has_published(&self, group: &G, revision: Revision) -> bool {
-        self.reports.publication(group, revision).is_some()
+        let mut reports = self.awaited_reports(reply).await?;
+        Ok(reports.pop().map(|(_, report)| report))
     }
 
     /// `None` if the loop has ended.
@@ -251,6 +297,11 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
     /// # Errors
     /// Returns [`Closed`] if the loop has ended or ends during the wait.
     pub async fn flush(&self) -> Result<Reports<G>, Closed> {
+        self.flush_all().await?;
+        Ok(self.reports())
+    }
+
+    async fn flush_all(&self) -> Result<(), Closed> {
         let mut number = 0;
         self.inbox.send_modify(|inbox| {
             inbox.flushes += 1;
@@ -258,107 +309,24 @@ impl<M, G: GroupKey, D> Publisher<M, G, D> {
         });
         let mut settled = self.settled.clone();
         let settled = settled.wait_for(|settled| *settled >= number).await;
-        settled.map_err(|_| Closed)?;
-        Ok(self.reports())
+        settled.map(drop).map_err(|_| Closed)
     }
 
-    /// Waits until the connected nodes of a scope have ACKed or NACKed the models from before this call, and returns the
-    /// outcome for each node. First it [flushes](Self::flush) the loop, then it waits until all nodes of each group
-    /// have answered the group's publication. At the deadline, counted from this call, it returns the current state.
-    ///
-    /// It returns at once if no node of the scope is connected.
-    ///
-    /// - A NACK decides its node's outcome immediately. An earlier NACK counts while the rejected resource is unchanged.
-    /// - The wait ignores later publications' responses and removals, and types that another source serves.
-    /// - It includes the removals of this and earlier publications. These take ten minutes after a TCP listener has moved to
-    ///   another cluster; see [`WaitScope::without_delayed_removals`].
-    /// - If a node disconnects, it can reconnect until the deadline.
-    /// - If the content of a group did not change, its existing publication counts.
-    /// - If a node skips the publication, a newer one counts.
-    /// - If the loop could not publish a snapshot for a group, for example because a gate denied it, the result
-    ///   [lists](Rollout::not_published) the group, and the wait does not include its nodes.
-    ///
-    /// ```no_run
-    /// # use std::time::Duration;
-    /// # use portolan_translator::{NodeOutcome, Publisher, WaitScope};
-    /// # async fn roll_out(publisher: &Publisher<Vec<String>, String>, services: Vec<String>)
-    /// #     -> Result<(), Box<dyn std::error::Error>> {
-    /// publisher.update(services)?;
-    /// let result = publisher.wait(WaitScope::all(), Duration::from_secs(10)).await?;
-    /// for (group, failed) in result.not_published() {
-    ///     println!("{group} keeps its previous snapshot: {:?}", failed.report());
-    /// }
-    /// for (group, node, outcome) in result.nodes().filter(|(.., outcome)| !outcome.is_accepted()) {
-    ///     println!("{node} of {group}: {outcome}");
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns [`WaitError::Untracked`] if the loop has no [tracker](crate::PublishLoopBuilder::with_tracker), and
-    /// [`WaitError::Closed`] if the loop has ended or ends during the wait.
-    pub async fn wait(
-        &self,
-        scope: WaitScope<G>,
-        deadline: Duration,
-    ) -> Result<Rollout<G>, WaitError> {
-        let tracker = self.tracker.as_ref().ok_or(WaitError::Untracked)?;
-        if self.inbox.is_closed() {
-            return Err(Closed.into());
-        }
-        let wait = tracker.begin(&scope);
-        let mut published = BTreeMap::new();
-        if !wait.groups().is_empty() {
-            let arrived = self.flush_and_settle(&wait, &mut published);
-            // After a timeout the result contains the current state.
-            if let Ok(flushed) = timeout(deadline, arrived).await {
-                flushed?;
-            }
-        }
-        let groups = wait.end().into_iter().map(|(group, nodes)| {
-            let publishing = published
-                .get(&group)
-                .copied()
-                .unwrap_or(Publishing::Pending);
-            let result = GroupRollout {
-                publishing,
-                report: self.last_report(&group),
-                nodes,
-            };
-            (group, result)
-        });
-        Ok(Rollout::new(groups.collect()))
+    /// Like [`flush`](Self::flush), but only for these groups.
+    async fn flush_groups(&self, groups: Vec<G>) -> Result<(), Closed> {
+        let (flush, reply) = ScopedFlush::new(groups);
+        self.inbox
+            .send_modify(|inbox| inbox.scoped_flushes().push(flush));
+        self.awaited_reports(reply).await.map(drop)
     }
 
-    async fn flush_and_settle(
-        &self,
-        wait: &Wait<'_, G>,
-        published: &mut BTreeMap<G, Publishing>,
-    ) -> Result<(), Closed> {
-        let revision = self.inbox.borrow().revision;
-        self.flush().await?;
-        for group in wait.groups() {
-            let publishing = match self.reports.publication(group, revision) {
-                Some(published) => {
-                    // Nodes may have ACKed the model before a rollback took it away.
-                    let later = self
-                        .stages()
-                        .and_then(|stages| stages.writer.withheld_until(group));
-                    let generation = later.map_or(published, |later| later.max(published));
-                    let snapshot = self.stages().and_then(|stages| stages.writer.get(group));
-                    wait.set_target(group, generation, snapshot);
-                    Publishing::Published(generation)
-                }
-                None => {
-                    wait.skip(group);
-                    Publishing::NotPublished
-                }
-            };
-            published.insert(group.clone(), publishing);
+    async fn awaited_reports(&self, reply: Reply<G>) -> Result<AwaitedReports<G>, Closed> {
+        tokio::select! {
+            biased;
+            reports = reply => reports.map_err(|_| Closed),
+            // A flush that the loop has not read stays in the inbox, so its reply never fails.
+            () = self.inbox.closed() => Err(Closed),
         }
-        wait.settled().await;
-        Ok(())
     }
 
     /// The last report of a group; `None` if there is none, or if the loop has forgotten the group.
@@ -408,6 +376,9 @@ impl<M, G: GroupKey, D> fmt::Debug for Publisher<M, G, D> {
     }
 }
 
+/// Completes when the loop has settled a [`ScopedFlush`].
+type Reply<G> = oneshot::Receiver<AwaitedReports<G>>;
+
 /// The newest update: a value that is overwritten, not a queue.
 #[derive(Debug)]
 pub(crate) struct Inbox<M, G, D> {
@@ -419,6 +390,8 @@ pub(crate) struct Inbox<M, G, D> {
     pending_changes: Mutex<PendingChanges<G, D>>,
     /// The number of calls of `flush`.
     pub(crate) flushes: u64,
+    /// The calls for single groups that the loop has not read yet. Locked like `pending_changes`.
+    scoped_flushes: Mutex<Vec<ScopedFlush<G>>>,
 }
 
 impl<M, G: GroupKey, D> Inbox<M, G, D> {
@@ -428,6 +401,7 @@ impl<M, G: GroupKey, D> Inbox<M, G, D> {
             revision: Revision::NONE,
             pending_changes: Mutex::new(PendingChanges::new()),
             flushes: 0,
+            scoped_flushes: Mutex::default(),
         }
     }
 
@@ -439,6 +413,14 @@ impl<M, G: GroupKey, D> Inbox<M, G, D> {
     fn changes(&mut self) -> &mut PendingChanges<G, D> {
         let pending_changes = self.pending_changes.get_mut();
         unpoisoned(pending_changes)
+    }
+
+    fn scoped_flushes(&mut self) -> &mut Vec<ScopedFlush<G>> {
+        unpoisoned(self.scoped_flushes.get_mut())
+    }
+
+    pub(crate) fn take_scoped_flushes(&self) -> Vec<ScopedFlush<G>> {
+        std::mem::take(&mut lock(&self.scoped_flushes))
     }
 
     pub(crate) fn take_changes(&self) -> PendingChanges<G, D> {

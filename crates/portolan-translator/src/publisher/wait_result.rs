@@ -7,7 +7,7 @@ use crate::{Closed, NodeOutcome, PublishReport};
 
 /// The result of [`Publisher::wait`](crate::Publisher::wait): which nodes have ACKed or NACKed a model, by group.
 ///
-/// It contains only groups that had nodes when the wait started.
+/// It contains only groups that had nodes when the wait started. Its `Display` is one line that names the nodes that have not ACKed.
 pub type WaitReport<G> = Rollout<G>;
 
 /// The part of a [`WaitReport`] for one group.
@@ -15,7 +15,10 @@ pub type GroupWaitReport = GroupRollout;
 
 /// The older name of [`WaitReport`]. Prefer that name, because this type has nothing to do with steering's rollouts in steps.
 #[derive(Clone, Debug)]
-pub struct Rollout<G>(BTreeMap<G, GroupRollout>);
+pub struct Rollout<G> {
+    groups: BTreeMap<G, GroupRollout>,
+    missing_nodes: usize,
+}
 
 /// The older name of [`GroupWaitReport`].
 #[derive(Clone, Debug)]
@@ -53,19 +56,29 @@ pub enum WaitError {
 }
 
 impl<G: GroupKey> Rollout<G> {
-    pub(crate) fn new(groups: BTreeMap<G, GroupRollout>) -> Self {
-        Self(groups)
+    pub(crate) fn new(groups: BTreeMap<G, GroupRollout>, missing_nodes: usize) -> Self {
+        Self {
+            groups,
+            missing_nodes,
+        }
+    }
+
+    /// How many more nodes [`WaitScope::with_min_nodes`](crate::WaitScope::with_min_nodes) required than were connected at the
+    /// deadline. 0 if the wait reached its minimum; a node that leaves afterwards is [`Disconnected`](NodeOutcome::Disconnected).
+    #[must_use]
+    pub fn missing_nodes(&self) -> usize {
+        self.missing_nodes
     }
 
     /// The progress in one group; `None` if the group had no nodes when the wait started.
     #[must_use]
     pub fn get(&self, group: &G) -> Option<&GroupRollout> {
-        self.0.get(group)
+        self.groups.get(group)
     }
 
     /// The progress in each group, sorted by group.
     pub fn groups(&self) -> impl Iterator<Item = (&G, &GroupRollout)> {
-        self.0.iter()
+        self.groups.iter()
     }
 
     /// The outcome for each node, sorted by group and node id.
@@ -74,7 +87,7 @@ impl<G: GroupKey> Rollout<G> {
             let nodes = GroupRollout::nodes(result);
             nodes.map(move |(node, outcome)| (group, node, outcome))
         };
-        self.0.iter().flat_map(of_group)
+        self.groups.iter().flat_map(of_group)
     }
 
     /// The groups for which the loop did not publish the model before the deadline.
@@ -85,11 +98,12 @@ impl<G: GroupKey> Rollout<G> {
             .filter(move |(_, result)| !is_published(result))
     }
 
-    /// Whether the model was published for every group, and every node ACKed it or a newer publication. Also true if
-    /// there were no nodes.
+    /// Whether the model was published for every group, every node ACKed it or a newer publication, and no node is
+    /// [missing](Self::missing_nodes). Without a minimum, also true if there were no nodes.
     #[must_use]
     pub fn is_accepted(&self) -> bool {
-        self.not_published().next().is_none()
+        self.missing_nodes == 0
+            && self.not_published().next().is_none()
             && self.nodes().all(|(_, _, outcome)| outcome.is_accepted())
     }
 }

@@ -3,7 +3,7 @@
 pub(crate) mod difference;
 pub(crate) mod error_text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +46,8 @@ pub struct PublishReport {
     pub(crate) frozen: Names,
     /// Whether the function of the group is among `failed_parts`.
     pub(crate) function_failed: bool,
+    /// Whether the group had had no nodes for the linger time when the translation ended. A failure then affects no proxy.
+    pub(crate) is_departed: bool,
     /// The deletion that the guard denied, and that waits for a [confirmation](crate::Publisher::confirm_deletion).
     pub deletion: Option<DeletionId>,
     /// The endpoints and secrets that the group took from a denied snapshot. `None` for other outcomes, for a group
@@ -170,6 +172,7 @@ impl PublishReport {
             omitted_parts: Vec::new(),
             frozen: Names::default(),
             function_failed: false,
+            is_departed: false,
             deletion: None,
             past_denial: None,
             times: StageTimes::default(),
@@ -180,6 +183,11 @@ impl PublishReport {
     #[must_use]
     pub const fn is_current(&self) -> bool {
         self.outcome.generation().is_some()
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        let needs_no_snapshot = matches!(self.outcome, Outcome::Valid | Outcome::NoSuchGroup);
+        !self.is_current() && !needs_no_snapshot
     }
 }
 
@@ -236,15 +244,14 @@ impl<G: GroupKey> Reports<G> {
         Self(reports)
     }
 
-    /// The reports about `revision` and newer models.
-    pub(crate) fn since(self, revision: Revision) -> Self {
-        let mut newer = BTreeMap::new();
-        for (group, report) in self.0 {
-            if report.revision >= revision {
-                newer.insert(group, report);
-            }
-        }
-        Self(newer)
+    /// The reports for the call that made `revision`: those about this and newer models, without the failures of departed groups
+    /// that the call has not `named`.
+    pub(crate) fn for_call(mut self, revision: Revision, named: &BTreeSet<G>) -> Self {
+        self.0.retain(|group, report| {
+            let is_harmless = report.is_departed && report.has_failed() && !named.contains(group);
+            report.revision >= revision && !is_harmless
+        });
+        self
     }
 
     /// An error if any group [failed](Self::failed).
@@ -272,10 +279,7 @@ impl<G: GroupKey> Reports<G> {
     /// [validation](crate::Publisher::validate), the groups for which the model is not valid. A group that
     /// [does not exist](Outcome::NoSuchGroup) has not failed.
     pub fn failed(&self) -> impl Iterator<Item = (&G, &Arc<PublishReport>)> {
-        self.iter().filter(|(_, report)| {
-            let needs_no_snapshot = matches!(report.outcome, Outcome::Valid | Outcome::NoSuchGroup);
-            !report.is_current() && !needs_no_snapshot
-        })
+        self.iter().filter(|(_, report)| report.has_failed())
     }
 }
 

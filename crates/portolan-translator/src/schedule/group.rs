@@ -81,6 +81,12 @@ impl<D> Group<D> {
         }
     }
 
+    /// The newest change that affects the group, unless a finished job has covered it. `all_groups` is the newest one of all groups.
+    pub(super) fn awaited(&self, all_groups: Revision) -> Option<Revision> {
+        let newest = self.own.newest.max(all_groups);
+        (self.attempted < newest).then_some(newest)
+    }
+
     /// Makes all recorded changes of the group due. `turn` is that of a change of all groups.
     pub(super) fn release(&mut self, all_groups_due: Revision, turn: Turn, since: Duration) {
         self.due = self.own.newest.max(all_groups_due);

@@ -342,10 +342,15 @@ impl<G: GroupKey, D> Schedule<G, D> {
     /// The groups that were not translated since the last change that affects them, and the revision of this change.
     pub(crate) fn behind(&self) -> VecDeque<(G, Revision)> {
         let wanted = self.groups.iter().filter_map(|(name, group)| {
-            let newest = group.own.newest.max(self.all_groups.newest);
-            (group.attempted < newest).then(|| (name.clone(), newest))
+            let awaited = group.awaited(self.all_groups.newest)?;
+            Some((name.clone(), awaited))
         });
         wanted.collect()
+    }
+
+    /// Like [`behind`](Self::behind), for one group.
+    pub(crate) fn awaited(&self, name: &G) -> Option<Revision> {
+        self.groups.get(name)?.awaited(self.all_groups.newest)
     }
 
     /// The revision of a group's last finished job, whether it succeeded or not; `None` if the group is not translated.

@@ -91,11 +91,28 @@ impl<G: GroupKey> Groups<G> {
                 lane = Lane::Endpoints;
             }
         }
+        (self.keys_of(&numbers), lane)
+    }
+
+    /// The groups with a part that has read a key in which two models differ. Unlike [`advance`](Self::advance), this changes nothing,
+    /// and includes the parts that an earlier model has outdated.
+    pub(super) fn readers_of_difference(&self, old: &Tables, new: &Tables) -> Vec<G> {
+        let old = old.below(&self.settings);
+        let edits = new.below(&self.settings).edits_since(&old);
+        let mut numbers = BTreeSet::new();
+        for part in self.graph.readers_of(&edits) {
+            numbers.extend(lock(&part.assemblies).iter().copied());
+        }
+        self.keys_of(&numbers)
+    }
+
+    /// The groups with these assemblies.
+    fn keys_of(&self, numbers: &BTreeSet<u64>) -> Vec<G> {
         let slots = lock(&self.slots);
         let groups = numbers
             .iter()
             .filter_map(|number| slots.by_number.get(number));
-        (groups.map(|group| group.key.clone()).collect(), lane)
+        groups.map(|group| group.key.clone()).collect()
     }
 
     /// Takes the assembly of a group, and brings it up to date. [`conclude`](Self::conclude) returns it.

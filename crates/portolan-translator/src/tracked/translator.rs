@@ -104,6 +104,12 @@ impl<M, G: GroupKey> Tracking<M, G> {
         self.groups.advance((self.tables)(model), revision)
     }
 
+    /// See [`Groups::readers_of_difference`].
+    pub(crate) fn readers_of_difference(&self, old: &M, new: &M) -> Vec<G> {
+        self.groups
+            .readers_of_difference((self.tables)(old), (self.tables)(new))
+    }
+
     /// See [`Groups::update`].
     pub(crate) fn update(
         &self,

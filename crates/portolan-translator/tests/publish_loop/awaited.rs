@@ -56,6 +56,7 @@ async fn an_awaited_publish_takes_pending_updates_with_it() {
         .publish_with(Model::of(["a"]), elsewhere)
         .await
         .unwrap();
+    bed.publisher.flush().await.unwrap();
     assert_eq!(bed.served("edge").unwrap(), ["a"]);
     assert_eq!(bed.elapsed(), ms(20));
 }

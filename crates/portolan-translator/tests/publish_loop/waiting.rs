@@ -11,28 +11,28 @@ use tokio::time::{advance, sleep};
 use crate::bed::{Bed, Model, Opener, ms};
 
 impl Bed {
-    fn stream_opens(&self, view: u64, group: &str, node: &str) {
+    pub(crate) fn stream_opens(&self, view: u64, group: &str, node: &str) {
         self.node_connects(group);
         let (group, node) = (group.to_owned(), Node::new(node));
         self.tracker.opened(&group, ViewId::new(view), &node);
     }
 
-    fn stream_closes(&self, view: u64, group: &str) {
+    pub(crate) fn stream_closes(&self, view: u64, group: &str) {
         self.tracker.closed(&group.to_owned(), ViewId::new(view));
     }
 
-    fn stream_settles(&self, view: u64, group: &str, generation: Generation) {
+    pub(crate) fn stream_settles(&self, view: u64, group: &str, generation: Generation) {
         let settlement = Settlement::new(generation, false);
         self.tracker
             .settled(&group.to_owned(), ViewId::new(view), settlement);
     }
 
-    fn generation(&self, group: &str) -> Generation {
+    pub(crate) fn generation(&self, group: &str) -> Generation {
         self.report(group).outcome.generation().unwrap()
     }
 
     /// Starts a wait with a deadline of ten seconds.
-    async fn start_wait(&self, scope: WaitScope<String>) -> JoinHandle<Rollout<String>> {
+    pub(crate) async fn start_wait(&self, scope: WaitScope<String>) -> JoinHandle<Rollout<String>> {
         let publisher = self.publisher.clone();
         let waiting = tokio::spawn(async move { publisher.wait(scope, ms(10_000)).await.unwrap() });
         yield_now().await;
@@ -40,7 +40,7 @@ impl Bed {
     }
 }
 
-fn outcomes(waited: &Rollout<String>) -> Vec<String> {
+pub(crate) fn outcomes(waited: &Rollout<String>) -> Vec<String> {
     let nodes = waited.nodes();
     nodes
         .map(|(group, node, outcome)| format!("{group}/{node} {outcome}"))

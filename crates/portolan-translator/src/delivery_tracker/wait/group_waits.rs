@@ -52,6 +52,11 @@ impl GroupWaits {
         true
     }
 
+    pub(crate) fn nodes(&self, number: u64) -> impl Iterator<Item = &Arc<str>> {
+        let wait = self.by_number.get(&number);
+        wait.into_iter().flat_map(|wait| wait.nodes.keys())
+    }
+
     /// Sets the publication of a wait.
     pub(crate) fn set_target(&mut self, number: u64, target: Target, streams: &Streams) {
         let Some(wait) = self.by_number.get_mut(&number) else {

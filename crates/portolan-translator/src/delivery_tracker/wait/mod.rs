@@ -10,7 +10,7 @@ pub(super) mod scope;
 pub(super) mod target;
 mod type_backlog;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -28,6 +28,7 @@ pub(crate) struct Wait<'a, G: GroupKey> {
     /// Identifies the wait in each of its groups.
     number: u64,
     groups: Vec<G>,
+    missing_nodes: usize,
     removals: DelayedRemovals,
     pending: Arc<PendingGroups>,
 }
@@ -41,16 +42,25 @@ impl<'a, G: GroupKey> Wait<'a, G> {
     ) -> Self {
         let pending = Arc::new(PendingGroups::default());
         let mut groups = Vec::new();
+        let mut nodes = 0;
+        let mut named_nodes = BTreeSet::new();
         all_groups.for_each_of(scope.group_names(), |name, group| {
             let has_nodes_in_scope = group.begin_wait(number, scope.node_ids(), &pending);
-            if has_nodes_in_scope {
-                groups.push(name.clone());
+            if !has_nodes_in_scope {
+                return;
+            }
+            groups.push(name.clone());
+            for node in group.nodes_of_wait(number) {
+                // A named node with streams in two groups must not stand in for another named node.
+                let is_new = scope.node_ids().is_none() || named_nodes.insert(Arc::clone(node));
+                nodes += usize::from(is_new);
             }
         });
         Self {
             all_groups,
             number,
             groups,
+            missing_nodes: scope.min_nodes().saturating_sub(nodes),
             removals: scope.removals(),
             pending,
         }
@@ -59,6 +69,11 @@ impl<'a, G: GroupKey> Wait<'a, G> {
     /// The groups that have nodes in the scope of the wait.
     pub(crate) fn groups(&self) -> &[G] {
         &self.groups
+    }
+
+    /// How many more nodes the scope requires than the wait has.
+    pub(crate) fn missing_nodes(&self) -> usize {
+        self.missing_nodes
     }
 
     /// Sets the publication that the nodes of a group must answer, and its content if that is known.

@@ -12,8 +12,9 @@ pub enum NodeOutcome {
     /// The node received all resources of the publication that it subscribes to, and ACKed them. Also the outcome of a
     /// node that the publication does not affect.
     ///
-    /// An ACK means that the client considers the resources valid, not that they are active yet. A client that has just
-    /// started requests one type after another: `Acked` covers the types that it had requested at that time.
+    /// An ACK means that the client considers the resources valid, not that they are active yet or that requests succeed. On
+    /// ADS, the outcome includes the resources that the client is still expected to request, for example after a reconnect. The
+    /// server expects such a request only for a few seconds. Without ADS, only the node's open streams count.
     Acked,
     /// The node NACKed a resource of the publication, possibly one that is unchanged since an earlier NACK. Other resources
     /// may still be on their way.

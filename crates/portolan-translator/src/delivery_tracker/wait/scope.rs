@@ -14,16 +14,16 @@ use super::target::DelayedRemovals;
 /// # struct Model;
 /// async fn deploy(publisher: &Publisher<Model, String>, model: Model) -> Result<(), BoxError> {
 ///     publisher.publish(model).await?;
-///     let edge = WaitScope::groups(["edge".to_owned()]);
-///     let result = publisher.wait(edge, Duration::from_secs(30)).await?;
-///     for (_group, node, outcome) in result.nodes() {
-///         println!("{node}: {outcome}");
+///     let edge = WaitScope::groups(["edge".to_owned()]).with_min_nodes(2);
+///     let report = publisher.wait(edge, Duration::from_secs(30)).await?;
+///     if !report.is_accepted() {
+///         return Err(report.to_string().into());
 ///     }
 ///     Ok(())
 /// }
 /// ```
 ///
-/// Only nodes that are connected when the wait starts count.
+/// Only nodes that are connected when the wait starts count. [`with_min_nodes`](Self::with_min_nodes) delays that start.
 #[derive(Clone, Debug)]
 pub struct WaitScope<G>(Scope<G>);
 
@@ -31,6 +31,7 @@ pub struct WaitScope<G>(Scope<G>);
 struct Scope<G> {
     selection: Selection<G>,
     removals: DelayedRemovals,
+    min_nodes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -47,13 +48,13 @@ impl<G: GroupKey> WaitScope<G> {
         Self::new(Selection::All)
     }
 
-    /// All nodes of these groups.
+    /// All nodes of these groups. The wait does not depend on the translations of other groups.
     #[must_use]
     pub fn groups(groups: impl IntoIterator<Item = G>) -> Self {
         Self::new(Selection::Groups(groups.into_iter().collect()))
     }
 
-    /// The nodes with these ids, in any group.
+    /// The nodes with these ids, in any group. The wait depends only on the translations of their groups.
     #[must_use]
     pub fn nodes(ids: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self::new(Selection::Nodes(ids.into_iter().map(Into::into).collect()))
@@ -77,15 +78,48 @@ impl<G: GroupKey> WaitScope<G> {
         self
     }
 
+    /// First waits until at least this many nodes of the scope are connected, within the same deadline. The wait then covers all
+    /// nodes that are connected at that time. If too few connect, the report has [missing nodes](crate::WaitReport::missing_nodes) and
+    /// is not accepted. Default: 0, so a wait without nodes is accepted immediately.
+    ///
+    /// A proxy keeps serving its old configuration while it is disconnected, for example after a restart of the server. If you shut
+    /// a backend down after the wait, pass the number of proxies that use this server. Proxies of one group that share a node ID
+    /// count as one node. In a scope of [`nodes`](Self::nodes), each ID counts once.
+    ///
+    /// ```
+    /// use portolan_translator::WaitScope;
+    ///
+    /// let both = WaitScope::<String>::nodes(["edge-1", "edge-2"]).with_min_nodes(2);
+    /// ```
+    #[must_use]
+    pub const fn with_min_nodes(mut self, nodes: usize) -> Self {
+        self.0.min_nodes = nodes;
+        self
+    }
+
     const fn new(selection: Selection<G>) -> Self {
         Self(Scope {
             selection,
             removals: DelayedRemovals::Await,
+            min_nodes: 0,
         })
     }
 
     pub(super) fn removals(&self) -> DelayedRemovals {
         self.0.removals
+    }
+
+    pub(super) fn min_nodes(&self) -> usize {
+        self.0.min_nodes
+    }
+
+    /// The groups whose translations the wait depends on; `None` for all groups. `connected` are the groups with nodes in the scope.
+    pub(crate) fn groups_to_flush(&self, connected: &[G]) -> Option<Vec<G>> {
+        match &self.0.selection {
+            Selection::All => None,
+            Selection::Groups(groups) => Some(groups.iter().cloned().collect()),
+            Selection::Nodes(_) => Some(connected.to_vec()),
+        }
     }
 
     /// The groups in the scope; `None` if it is not limited to groups.

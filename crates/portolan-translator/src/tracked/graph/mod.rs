@@ -105,6 +105,13 @@ impl Graph {
         parts.collect()
     }
 
+    /// The parts with a finished run that has read one of these keys. A part can occur several times.
+    pub(crate) fn readers_of(&self, edits: &[(TableId, Arc<str>, Edit)]) -> Vec<Arc<Instance>> {
+        let runs = lock(&self.newest).index.readers_of(edits);
+        let parts = runs.iter().filter_map(|expiry| expiry.part.upgrade());
+        parts.collect()
+    }
+
     /// Watches the reads of a run on the model `tables` of revision `made_at`. Returns the revision from which it does.
     pub(crate) fn watch(
         &self,
@@ -119,6 +126,7 @@ impl Graph {
         if newest.revision != made_at && !reads.are_equal_in(tables, &newest.tables) {
             expiry.set(made_at + 1);
             newest.note_outdated(expiry);
+            newest.index.add_outdated(reads, expiry);
             return made_at;
         }
         newest.index.add(reads, expiry);

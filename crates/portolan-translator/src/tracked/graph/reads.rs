@@ -121,62 +121,56 @@ impl Expiry {
 /// Runs by the address of their expiry.
 type Runs = Map<usize, Arc<Expiry>>;
 
-/// The runs that have read each key.
+/// Runs by the key or prefix that they have read.
+type Readers = Map<Column, Map<Arc<str>, Runs>>;
+
+/// The runs that have read each key. A read is in one of the two maps until its run is dropped.
 #[derive(Default)]
 pub(crate) struct Index {
-    columns: Map<Column, Map<Arc<str>, Runs>>,
+    watched: Readers,
+    /// The reads that a newer model has outdated. Further edits of their keys need not visit them, but still affect their parts.
+    outdated: Readers,
     volatile: Runs,
 }
 
 impl Index {
     pub(crate) fn add(&mut self, reads: &Reads, expiry: &Arc<Expiry>) {
-        let id = Arc::as_ptr(expiry).addr();
         if reads.is_volatile {
+            let id = Arc::as_ptr(expiry).addr();
             self.volatile.insert(id, Arc::clone(expiry));
         }
-        for (column, key) in reads.all() {
-            let keys = self.columns.entry(column).or_default();
-            let runs = keys.entry(Arc::clone(key)).or_default();
-            runs.insert(id, Arc::clone(expiry));
-        }
+        insert_reads(&mut self.watched, reads, expiry);
+    }
+
+    /// Adds a run that is outdated already.
+    pub(crate) fn add_outdated(&mut self, reads: &Reads, expiry: &Arc<Expiry>) {
+        insert_reads(&mut self.outdated, reads, expiry);
     }
 
     pub(crate) fn remove(&mut self, reads: &Reads, expiry: &Arc<Expiry>) {
         let id = Arc::as_ptr(expiry).addr();
         self.volatile.remove(&id);
         for (column, key) in reads.all() {
-            if let Some(keys) = self.columns.get_mut(&column)
-                && let Some(runs) = keys.get_mut(key)
-                && runs.remove(&id).is_some()
-                && runs.is_empty()
-            {
-                keys.remove(key);
+            if !remove_read(&mut self.watched, column, key, id) {
+                remove_read(&mut self.outdated, column, key, id);
             }
         }
     }
 
-    /// Removes and returns the readers of these keys. A run can occur several times.
+    /// Stops watching these keys, and returns their readers. A run can occur several times.
     pub(crate) fn take(&mut self, edits: &[(TableId, Arc<str>, Edit)]) -> Vec<Arc<Expiry>> {
         let mut taken = Vec::from_iter(std::mem::take(&mut self.volatile).into_values());
         for (table, key, edit) in edits {
-            let scopes = match edit {
-                Edit::Changed => &[Scope::Value, Scope::Entries][..],
-                Edit::AddedOrRemoved => {
-                    &[Scope::Value, Scope::Entries, Scope::Presence, Scope::Keys]
-                }
-            };
-            for scope in scopes {
-                let Some(keys) = self.columns.get_mut(&(*table, *scope)) else {
+            for scope in scopes_changed_by(edit) {
+                let column = (*table, *scope);
+                let Some(keys) = self.watched.get_mut(&column) else {
                     continue;
                 };
-                // A range was read by its prefix, so each prefix of the key is looked up, down to the empty one.
-                let shortest = match scope {
-                    Scope::Value | Scope::Presence => key.len(),
-                    Scope::Entries | Scope::Keys => 0,
-                };
-                for read in (shortest..=key.len()).filter_map(|len| key.get(..len)) {
-                    if let Some(runs) = keys.remove(read) {
-                        taken.extend(runs.into_values());
+                for read in reads_covering(*scope, key) {
+                    if let Some((read, runs)) = keys.remove_entry(read) {
+                        taken.extend(runs.values().cloned());
+                        let outdated = self.outdated.entry(column).or_default();
+                        outdated.entry(read).or_default().extend(runs);
                     }
                 }
             }
@@ -184,8 +178,64 @@ impl Index {
         taken
     }
 
+    /// The readers of these keys, whether their runs are outdated or not. A run can occur several times.
+    pub(crate) fn readers_of(&self, edits: &[(TableId, Arc<str>, Edit)]) -> Vec<Arc<Expiry>> {
+        let mut found = Vec::new();
+        for (table, key, edit) in edits {
+            for scope in scopes_changed_by(edit) {
+                let columns = [&self.watched, &self.outdated].map(|all| all.get(&(*table, *scope)));
+                for keys in columns.into_iter().flatten() {
+                    let runs = reads_covering(*scope, key).filter_map(|read| keys.get(read));
+                    found.extend(runs.flat_map(Runs::values).cloned());
+                }
+            }
+        }
+        found
+    }
+
     #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
-        self.volatile.is_empty() && self.columns.values().all(Map::is_empty)
+        let mut columns = self.watched.values().chain(self.outdated.values());
+        self.volatile.is_empty() && columns.all(Map::is_empty)
     }
+}
+
+fn insert_reads(readers: &mut Readers, reads: &Reads, expiry: &Arc<Expiry>) {
+    let id = Arc::as_ptr(expiry).addr();
+    for (column, key) in reads.all() {
+        let keys = readers.entry(column).or_default();
+        let runs = keys.entry(Arc::clone(key)).or_default();
+        runs.insert(id, Arc::clone(expiry));
+    }
+}
+
+/// Returns whether `readers` had the read.
+fn remove_read(readers: &mut Readers, column: Column, key: &str, id: usize) -> bool {
+    let Some(keys) = readers.get_mut(&column) else {
+        return false;
+    };
+    let Some(runs) = keys.get_mut(key) else {
+        return false;
+    };
+    let was_present = runs.remove(&id).is_some();
+    if runs.is_empty() {
+        keys.remove(key);
+    }
+    was_present
+}
+
+fn scopes_changed_by(edit: &Edit) -> &'static [Scope] {
+    match edit {
+        Edit::Changed => &[Scope::Value, Scope::Entries],
+        Edit::AddedOrRemoved => &[Scope::Value, Scope::Entries, Scope::Presence, Scope::Keys],
+    }
+}
+
+/// The reads whose result includes a key. A range was read by its prefix, so each prefix of the key counts, down to the empty one.
+fn reads_covering(scope: Scope, key: &str) -> impl Iterator<Item = &str> {
+    let shortest = match scope {
+        Scope::Value | Scope::Presence => key.len(),
+        Scope::Entries | Scope::Keys => 0,
+    };
+    (shortest..=key.len()).filter_map(|len| key.get(..len))
 }

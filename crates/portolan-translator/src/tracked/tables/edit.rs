@@ -36,7 +36,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         let _writing = self.lock_model();
         let mut tables = self.tables().unwrap_or_default();
         edit(&mut tables);
-        self.replace_model(tables.into(), change)
+        self.replace_model(tables.into(), change, None)
     }
 
     /// Like [`edit`](Self::edit), for a function that can fail, for example while it parses its second object.
@@ -64,7 +64,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         let _writing = self.lock_model();
         let mut tables = self.tables().unwrap_or_default();
         edit(&mut tables).map_err(|error| PublishError::EditFailed(error.into()))?;
-        Ok(self.replace_model(tables.into(), change)?)
+        Ok(self.replace_model(tables.into(), change, None)?)
     }
 
     /// The newest model, which the loop may not have translated yet. `None` before the first one.

@@ -1,0 +1,161 @@
+//! Waits for the ACKs of nodes, in three steps: enough nodes connect, the loop translates their groups, and the nodes answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use portolan_core::GroupKey;
+use tokio::time::{Instant, timeout};
+
+use crate::delivery_tracker::{DeliveryTracker, Wait};
+use crate::{Closed, GroupRollout, Publisher, Publishing, Revision, Rollout, WaitError, WaitScope};
+
+/// How often a wait counts its nodes while some are missing. A count visits the whole scope, so it cannot follow each connection of a
+/// reconnecting fleet.
+const COUNT_INTERVAL: Duration = Duration::from_millis(100);
+
+impl<M, G: GroupKey, D> Publisher<M, G, D> {
+    /// Waits until the connected nodes of a scope have ACKed or NACKed the models from before this call, and returns the
+    /// outcome for each node. At the deadline, counted from this call, it returns the current state.
+    ///
+    /// It first waits for the pending translations of the scope's groups; [`WaitScope::all`] [flushes](Self::flush) the whole loop.
+    /// Then it waits until all nodes of each group have answered the group's publication.
+    ///
+    /// **If no node of the scope is connected, the wait is accepted immediately**, unless you set [`WaitScope::with_min_nodes`].
+    ///
+    /// - A NACK decides its node's outcome immediately. An earlier NACK counts while the rejected resource is unchanged.
+    /// - The wait ignores later publications' responses and removals, and types that another source serves.
+    /// - It includes the removals of this and earlier publications. These take ten minutes after a TCP listener has moved to
+    ///   another cluster; see [`WaitScope::without_delayed_removals`].
+    /// - If a node disconnects, it can reconnect until the deadline.
+    /// - If the content of a group did not change, its existing publication counts.
+    /// - If a node skips the publication, a newer one counts.
+    /// - If the loop could not publish a snapshot for a group, for example because a gate denied it, the result
+    ///   [lists](Rollout::not_published) the group, and the wait does not include its nodes.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use portolan_translator::{BoxError, Publisher, WaitScope};
+    /// # fn stop_old_backend() {}
+    /// # async fn roll_out(publisher: &Publisher<Vec<String>, String>, services: Vec<String>)
+    /// #     -> Result<(), BoxError> {
+    /// publisher.update(services)?;
+    /// let proxies = WaitScope::all().with_min_nodes(3);
+    /// let report = publisher.wait(proxies, Duration::from_secs(30)).await?;
+    /// if !report.is_accepted() {
+    ///     // For example: ACKed by 1 of 2 nodes; 1 node missing; pending: "edge-2"
+    ///     return Err(format!("the old backend is still in use: {report}").into());
+    /// }
+    /// stop_old_backend();
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`WaitError::Untracked`] if the loop has no [tracker](crate::PublishLoopBuilder::with_tracker), and
+    /// [`WaitError::Closed`] if the loop has ended or ends during the wait.
+    pub async fn wait(
+        &self,
+        scope: WaitScope<G>,
+        deadline: Duration,
+    ) -> Result<Rollout<G>, WaitError> {
+        let tracker = self.tracker.as_ref().ok_or(WaitError::Untracked)?;
+        if self.inbox.is_closed() {
+            return Err(Closed.into());
+        }
+        let started = Instant::now();
+        let revision = self.inbox.borrow().revision;
+        let mut published = BTreeMap::new();
+
+        let mut flushed = BTreeSet::new();
+        let connected = self.begin_with_min_nodes(tracker, &scope, &mut flushed);
+        let Ok(wait) = timeout(deadline, connected).await else {
+            // No time is left for a flush, but the report should not list nodes as pending that have long answered.
+            let wait = tracker.begin(&scope);
+            for group in wait.groups() {
+                if flushed.contains(group) {
+                    published.insert(group.clone(), self.set_target(&wait, group, revision));
+                }
+            }
+            return Ok(self.end_wait(wait, &published));
+        };
+        let wait = wait?;
+
+        if !wait.groups().is_empty() {
+            let answered = async {
+                match scope.groups_to_flush(wait.groups()) {
+                    Some(groups) => self.flush_groups(groups).await?,
+                    None => self.flush_all().await?,
+                }
+                for group in wait.groups() {
+                    published.insert(group.clone(), self.set_target(&wait, group, revision));
+                }
+                wait.settled().await;
+                Ok::<_, Closed>(())
+            };
+            // After a timeout the result contains the current state.
+            let remaining = deadline.saturating_sub(started.elapsed());
+            if let Ok(result) = timeout(remaining, answered).await {
+                result?;
+            }
+        }
+        Ok(self.end_wait(wait, &published))
+    }
+
+    /// Starts the wait when enough nodes are connected. Until then, `flushed` holds the groups with nodes whose earlier updates the
+    /// loop has processed.
+    async fn begin_with_min_nodes<'a>(
+        &self,
+        tracker: &'a DeliveryTracker<G>,
+        scope: &WaitScope<G>,
+        flushed: &mut BTreeSet<G>,
+    ) -> Result<Wait<'a, G>, Closed> {
+        loop {
+            let wait = tracker.begin(scope);
+            if wait.missing_nodes() == 0 {
+                return Ok(wait);
+            }
+            let groups = BTreeSet::from_iter(wait.groups().iter().cloned());
+            drop(wait);
+            let new_groups = Vec::from_iter(groups.difference(flushed).cloned());
+            if !new_groups.is_empty() {
+                self.flush_groups(new_groups).await?;
+            }
+            *flushed = groups;
+            let has_loop_ended = timeout(COUNT_INTERVAL, self.inbox.closed()).await.is_ok();
+            if has_loop_ended {
+                return Err(Closed);
+            }
+        }
+    }
+
+    /// Sets the publication that the nodes of a group must answer. The loop must have processed the group's changes up to `revision`.
+    fn set_target(&self, wait: &Wait<'_, G>, group: &G, revision: Revision) -> Publishing {
+        let Some(published) = self.reports.publication(group, revision) else {
+            wait.skip(group);
+            return Publishing::NotPublished;
+        };
+        // Nodes may have ACKed the model before a rollback took it away.
+        let later = self
+            .stages()
+            .and_then(|stages| stages.writer.withheld_until(group));
+        let generation = later.map_or(published, |later| later.max(published));
+        let snapshot = self.stages().and_then(|stages| stages.writer.get(group));
+        wait.set_target(group, generation, snapshot);
+        Publishing::Published(generation)
+    }
+
+    fn end_wait(&self, wait: Wait<'_, G>, published: &BTreeMap<G, Publishing>) -> Rollout<G> {
+        let missing_nodes = wait.missing_nodes();
+        let mut groups = BTreeMap::new();
+        for (group, nodes) in wait.end() {
+            let publishing = published.get(&group).copied();
+            let result = GroupRollout {
+                publishing: publishing.unwrap_or(Publishing::Pending),
+                report: self.last_report(&group),
+                nodes,
+            };
+            groups.insert(group, result);
+        }
+        Rollout::new(groups, missing_nodes)
+    }
+}

@@ -1,0 +1,133 @@
+//! The one-line text of a wait's report.
+
+use std::fmt;
+
+use portolan_core::GroupKey;
+use portolan_core::internal::text::cut_middle;
+
+use crate::{NodeOutcome, Publishing, Rollout};
+
+/// The number of names in each list.
+const MAX_LISTED: usize = 3;
+/// In bytes. The names of pods differ at their end, so the middle is cut.
+const MAX_NAME: usize = 64;
+/// In bytes.
+const MAX_REASON: usize = 300;
+
+/// One line of at most 2,000 bytes, for an error or a log. It names the first three nodes or groups with each kind of problem, and
+/// gives the first reason. Control characters are escaped. The wording can change.
+///
+/// ```text
+/// ACKed by 1 of 3 nodes; NACKed by "edge-2" (envoy.config.cluster.v3.Cluster: no room); pending: "edge-3"
+/// ```
+impl<G: GroupKey> fmt::Display for Rollout<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut not_published = List::new("not published for");
+        let mut not_translated = List::new("not yet translated for");
+        for (group, result) in self.not_published() {
+            match (result.publishing(), result.report()) {
+                (Publishing::Pending, _) => not_translated.add(group, None),
+                (_, Some(report)) => not_published.add(group, Some(&report.outcome)),
+                (_, None) => not_published.add(group, Some(&"no model")),
+            }
+        }
+
+        let mut acked = 0;
+        let mut nacked = List::new("NACKed by");
+        let mut pending = List::new("pending:");
+        let mut disconnected = List::new("disconnected:");
+        for (_, node, outcome) in self.nodes() {
+            match outcome {
+                NodeOutcome::Acked => acked += 1,
+                NodeOutcome::Superseded { rejections, .. } if rejections.is_empty() => acked += 1,
+                NodeOutcome::Nacked { rejections } | NodeOutcome::Superseded { rejections, .. } => {
+                    let reason = rejections.first();
+                    nacked.add(&node, reason.map(|reason| reason as &dyn fmt::Display));
+                }
+                NodeOutcome::Pending => pending.add(&node, None),
+                NodeOutcome::Disconnected => disconnected.add(&node, None),
+            }
+        }
+
+        let mut clauses = Vec::new();
+        let connected = self.nodes().count();
+        if connected > 0 {
+            clauses.push(format!("ACKed by {acked} of {}", count_of_nodes(connected)));
+        } else if self.groups().next().is_none() {
+            clauses.push("no node is connected".to_owned());
+        }
+        if self.missing_nodes() > 0 {
+            clauses.push(format!("{} missing", count_of_nodes(self.missing_nodes())));
+        }
+        for list in [not_published, not_translated, nacked, pending, disconnected] {
+            clauses.extend(list.into_clause());
+        }
+        f.write_str(&clauses.join("; "))
+    }
+}
+
+/// The nodes or groups with one kind of problem.
+struct List {
+    title: &'static str,
+    entries: Vec<String>,
+    unlisted: usize,
+    has_reason: bool,
+}
+
+impl List {
+    fn new(title: &'static str) -> Self {
+        Self {
+            title,
+            entries: Vec::new(),
+            unlisted: 0,
+            has_reason: false,
+        }
+    }
+
+    fn add(&mut self, name: &dyn fmt::Debug, reason: Option<&dyn fmt::Display>) {
+        if self.entries.len() == MAX_LISTED {
+            self.unlisted += 1;
+            return;
+        }
+        let mut entry = one_line(&format!("{name:?}"), MAX_NAME);
+        // The nodes of a fleet usually NACK for the same reason.
+        if let Some(reason) = reason
+            && !self.has_reason
+        {
+            self.has_reason = true;
+            entry = format!("{entry} ({})", one_line(&reason.to_string(), MAX_REASON));
+        }
+        self.entries.push(entry);
+    }
+
+    fn into_clause(self) -> Option<String> {
+        if self.entries.is_empty() {
+            return None;
+        }
+        let listed = format!("{} {}", self.title, self.entries.join(", "));
+        match self.unlisted {
+            0 => Some(listed),
+            more => Some(format!("{listed} and {more} more")),
+        }
+    }
+}
+
+fn count_of_nodes(count: usize) -> String {
+    match count {
+        1 => "1 node".to_owned(),
+        _ => format!("{count} nodes"),
+    }
+}
+
+/// Escapes the control characters of a text that a client or a model supplies, and cuts the result to `max` bytes.
+fn one_line(text: &str, max: usize) -> String {
+    let mut line = String::new();
+    for character in text.chars() {
+        if character.is_control() {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
+        }
+    }
+    cut_middle(&line, max).into_owned()
+}
