@@ -1,11 +1,11 @@
-//! Waits until proxies have answered a change, and prints which of them ACKed, NACKed or did not answer.
+//! Waits until proxies have ACKed a change, before it stops the backend that the change replaces.
 //!
 //! ```text
 //! cargo run -p portolan-examples --bin wait_for_acks
 //! ```
 //!
-//! Three proxies ACK the first configuration. Then one ACKs the second configuration, one NACKs it, and one does not
-//! answer. A wait for the first two ends when both have answered. A wait for all three ends with its timeout.
+//! A service moves twice. All three proxies ACK the first move, so its old backend can stop. Then one proxy ACKs the second move, one
+//! NACKs it, and one does not answer.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -14,55 +14,55 @@ use std::time::Duration;
 use portolan::core::node_hash::Constant;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
-use portolan::translator::{WaitReport, WaitScope};
+use portolan::translator::WaitReport;
 use portolan_examples::{DemoClient, node};
 use tonic::Status;
 
 /// The group key. All proxies are in one group.
 type Group = &'static str;
 
-/// Builds a cluster for each name in the model.
-fn clusters(
-    names: &Vec<&'static str>,
-    _: &Group,
-    out: &mut SnapshotBuilder,
-) -> Result<(), ResourceError> {
-    for name in names {
-        out.add(&build::strict_dns_cluster(*name, "example.org", 443))?;
-    }
+const PROXIES: [&str; 3] = ["accepting", "rejecting", "silent"];
+
+/// The model is the host name of the service's backend.
+fn translate(host: &&str, _: &Group, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
+    out.add(&build::strict_dns_cluster("cart", *host, 443))?;
     Ok(())
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let plane = ControlPlane::builder(Constant::new("edge"), clusters).start();
-    plane.publish(vec!["cart"]).await?;
+    let plane = ControlPlane::builder(Constant::new("edge"), translate).start();
+    plane.publish("blue.example").await?;
 
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
     tokio::spawn(plane.serve(incoming).until(shutdown_signal()));
-    for id in ["accepting", "rejecting", "silent"] {
+    for id in PROXIES {
         let proxy = with_first_configuration(address, id).await?;
         tokio::spawn(answer_as(id, proxy));
     }
 
-    plane.publish(vec!["cart", "search"]).await?;
+    // A disconnected proxy still uses the old backend. Without a minimum, a wait would not notice it.
+    let fleet = WaitScope::all().with_min_nodes(PROXIES.len());
     let publisher = plane.publisher();
-    let two = WaitScope::nodes(["accepting", "rejecting"]);
-    print(&publisher.wait(two, Duration::from_secs(10)).await?);
-    let all = WaitScope::all();
-    print(&publisher.wait(all, Duration::from_millis(100)).await?);
+
+    plane.publish("green.example").await?;
+    let report = publisher.wait(fleet.clone(), Duration::from_secs(10));
+    decide("blue", &report.await?);
+
+    // This wait lasts until its deadline, because one proxy does not answer.
+    plane.publish("red.example").await?;
+    let report = publisher.wait(fleet, Duration::from_secs(1));
+    decide("green", &report.await?);
     Ok(())
 }
 
-fn print(report: &WaitReport<Group>) {
-    println!("ACKed by all: {}", report.is_accepted());
-    // If the translation fails or a gate rejects the snapshot, the change is not published.
-    for (group, failed) in report.not_published() {
-        println!("  {group} was not published: {:?}", failed.report());
-    }
-    for (_, node, outcome) in report.nodes() {
-        println!("  {node}: {outcome}");
+fn decide(old_backend: &str, report: &WaitReport<Group>) {
+    // This is also false if the translator has failed, or a gate has denied the change.
+    if report.is_accepted() {
+        println!("{old_backend} can stop: {report}");
+    } else {
+        println!("{old_backend} must keep running: {report}");
     }
 }
 
@@ -76,10 +76,13 @@ async fn with_first_configuration(server: SocketAddr, id: &str) -> Result<DemoCl
 }
 
 async fn answer_as(id: &'static str, mut proxy: DemoClient) -> Result<(), Status> {
+    if let Some(first_move) = proxy.next().await? {
+        proxy.accept(&first_move).await;
+    }
     while let Some(response) = proxy.next().await? {
         match id {
             "accepting" => proxy.accept(&response).await,
-            "rejecting" => proxy.reject(&response, "no room for search").await,
+            "rejecting" => proxy.reject(&response, "no room for red").await,
             _ => {}
         }
     }

@@ -361,13 +361,9 @@ fn wait_for_acks() {
     shows(
         env!("CARGO_BIN_EXE_wait_for_acks"),
         &[
-            "ACKed by all: false",
-            "  accepting: ACKed",
-            "  rejecting: NACKed: envoy.config.cluster.v3.Cluster: no room for search",
-            "ACKed by all: false",
-            "  accepting: ACKed",
-            "  rejecting: NACKed",
-            "  silent: pending",
+            "blue can stop: ACKed by 3 of 3 nodes",
+            "green must keep running: ACKed by 1 of 3 nodes; NACKed by \"rejecting\" \
+             (envoy.config.cluster.v3.Cluster: no room for red); pending: \"silent\"",
         ],
     );
 }

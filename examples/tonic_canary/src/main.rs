@@ -74,7 +74,11 @@ async fn main() -> Result<(), BoxError> {
             canary_percent,
         };
         plane.publish(release).await?;
-        plane.publisher().wait(WaitScope::all(), TIMEOUT).await?;
+        let scope = WaitScope::all().with_min_nodes(1);
+        let report = plane.publisher().wait(scope, TIMEOUT).await?;
+        if !report.is_accepted() {
+            return Err(report.to_string().into());
+        }
 
         for _ in 0..CALLS {
             timeout(TIMEOUT, client.check(HealthCheckRequest::default())).await??;
