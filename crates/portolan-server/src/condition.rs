@@ -1,3 +1,5 @@
+use crate::grpc_status::Rejection;
+
 /// Whether the server accepts new streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
@@ -12,5 +14,14 @@ pub(crate) enum Condition {
 impl Condition {
     pub(crate) const fn of(ready: bool) -> Self {
         if ready { Self::Ready } else { Self::NotReady }
+    }
+
+    /// The reason why new streams are refused, if they are.
+    pub(crate) const fn refusal(self) -> Option<Rejection> {
+        match self {
+            Self::Ready | Self::Empty => None,
+            Self::NotReady => Some(Rejection::NotReady),
+            Self::Draining => Some(Rejection::Draining),
+        }
     }
 }

@@ -63,6 +63,7 @@
 //! | | [`serve`](XdsServer::serve) | on a tonic server of your own |
 //! |---|---|---|
 //! | a pause when file descriptors run out, `TCP_NODELAY`, TCP keepalive, limits for connections and handshakes | yes | [`Incoming`](transport::Incoming) with `serve_with_incoming` |
+//! | closing the connection of a stream that is refused [for readiness](XdsServer::set_ready), on TCP | yes | [`Incoming`](transport::Incoming), or `max_connection_age` |
 //! | replacing connections without an admitted stream at the limit | yes | only those with an unfinished handshake |
 //! | HTTP/2 keepalive | yes | `http2_keepalive_interval` |
 //! | smaller stream windows, a limit for the calls of a connection | yes | [`XdsServer::transport`] instead of `Server::builder`, which affects your other services too |

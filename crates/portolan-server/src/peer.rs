@@ -49,9 +49,14 @@ impl fmt::Debug for PeerExtractor {
 
 /// The remote address of the call's TCP connection. A [`PeerExtractor`] can return another one.
 pub(crate) fn connection_of(extensions: &Extensions) -> Option<SocketAddr> {
+    tcp_info(extensions)?.remote_addr()
+}
+
+/// The addresses of the call's TCP connection, with or without TLS.
+pub(crate) fn tcp_info(extensions: &Extensions) -> Option<&TcpConnectInfo> {
     match extensions.get::<TlsInfo<TcpStream>>() {
-        Some(info) => info.get_ref().remote_addr(),
-        None => extensions.get::<TcpConnectInfo>()?.remote_addr(),
+        Some(info) => Some(info.get_ref()),
+        None => extensions.get(),
     }
 }
 

@@ -356,13 +356,42 @@ impl XdsServer {
         self.0.shared.config.peer.extract(extensions)
     }
 
-    /// Sets whether the server is ready. Otherwise, new streams get the status `UNAVAILABLE`, so that clients try
-    /// another replica. Open streams continue.
+    /// Sets whether the server is ready. A server that is not ready refuses new streams with `UNAVAILABLE`, and its
+    /// health service reports `NOT_SERVING`. Open streams continue; end them with [`close_streams`](Self::close_streams).
+    /// After a [shutdown](Self::drain), the call has no effect.
     ///
-    /// You do not need this for groups without a snapshot, because their clients wait for the first publication. Use it
-    /// if clients should not connect before your sources have loaded.
+    /// The server closes the connection of a refused stream 200 ms later, so that the client can reach another replica behind the
+    /// same address. That also ends the calls of other services on this connection. A connection with an open discovery stream
+    /// stays open.
+    ///
+    /// **Closing needs an [`Incoming`] on TCP**, with [`serve`](Self::serve) or on your own tonic server. With another listener,
+    /// Envoy keeps retrying on its connection, so set tonic's `max_connection_age`.
+    ///
+    /// Use this for a standby. You do not need it for groups without a snapshot, because their clients wait for the first
+    /// publication.
+    ///
+    /// ```
+    /// use portolan_core::StreamError;
+    /// use portolan_server::XdsServer;
+    ///
+    /// fn step_down(xds: &XdsServer) {
+    ///     xds.set_ready(false);
+    ///     xds.close_streams(&StreamError::unavailable("not the leader"), |_| true);
+    /// }
+    /// ```
     pub fn set_ready(&self, on: bool) {
         self.set_condition(Condition::of(on));
+    }
+
+    /// Whether the server is [ready](Self::set_ready) and its [shutdown](Self::drain) has not started. Use it for your own
+    /// readiness probe or health service. It does not depend on whether any group has a snapshot.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        *self.0.shared.condition.borrow() == Condition::Ready
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        *self.0.shared.condition.borrow() == Condition::Draining
     }
 
     /// Accepts streams, but reports `NOT_SERVING` until [`set_ready`](Self::set_ready).
@@ -383,6 +412,9 @@ impl XdsServer {
 
     /// Closes all streams and denies new ones permanently. Each stream first sends its pending replies, for at most 5
     /// s. Its status is `OK`, or `UNAVAILABLE` if the client has received no response.
+    ///
+    /// This applies to all ports and clones of the server, and a later [`serve`](Self::serve) ends immediately. To stop serving
+    /// only for a while, use [`set_ready`](Self::set_ready), which also describes how a refusal closes its connection.
     ///
     /// Returns immediately. To wait for the end, use [`drained`](Self::drained). [`drain_after`](Self::drain_after)
     /// explains why a tonic server needs this for its shutdown.

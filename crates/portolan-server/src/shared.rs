@@ -1,6 +1,7 @@
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
+use http::Extensions;
 use portolan_core::Source;
 use portolan_engine::SessionConfig;
 use tokio::sync::watch;
@@ -21,7 +22,7 @@ use crate::observe::Observatory;
 use crate::panics::log_nack_readers;
 use crate::shutdown::Drain;
 use crate::stream::{IgnoredFetches, NackSecrets, OpenStreams, RecentStreams, UnackedAtDisconnect};
-use crate::transport::Lenders;
+use crate::transport::{Closer, Lenders};
 
 /// The state that all streams of a server share.
 #[derive(Debug)]
@@ -96,12 +97,14 @@ impl Shared {
         }
     }
 
-    /// Counts a new stream, unless the server denies it.
-    pub(crate) fn take_place(&self) -> Result<Place, Rejection> {
-        match *self.condition.borrow() {
-            Condition::Ready | Condition::Empty => {}
-            Condition::NotReady => return Err(Rejection::NotReady),
-            Condition::Draining => return Err(Rejection::Draining),
+    /// Counts a new stream, unless the server denies it. A server that is not ready also ends the connection of the call.
+    pub(crate) fn take_place(&self, call: &Extensions) -> Result<Place, Rejection> {
+        let condition = *self.condition.borrow();
+        if let Some(refusal) = condition.refusal() {
+            if let Some(connection) = Closer::of_call(call) {
+                connection.close_after_refusal();
+            }
+            return Err(refusal);
         }
         let max = self.config.max_streams;
         let place = self

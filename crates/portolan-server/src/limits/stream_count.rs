@@ -4,13 +4,18 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use crate::transport::ConnectionUse;
+
 /// The number of open streams of a server.
 #[derive(Debug, Default)]
 pub(crate) struct StreamCount(Arc<watch::Sender<usize>>);
 
 /// Counts a stream until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place(Arc<watch::Sender<usize>>);
+pub(crate) struct Place {
+    streams: Arc<watch::Sender<usize>>,
+    _connection: Option<ConnectionUse>,
+}
 
 impl StreamCount {
     /// Counts a new stream if there are fewer than `max`, or if `make_room` closes another one. The closed stream counts until its
@@ -22,7 +27,10 @@ impl StreamCount {
             free
         });
         if taken {
-            Some(Place(Arc::clone(&self.0)))
+            Some(Place {
+                streams: Arc::clone(&self.0),
+                _connection: None,
+            })
         } else {
             None
         }
@@ -39,8 +47,16 @@ impl StreamCount {
     }
 }
 
+impl Place {
+    /// Also counts the stream on its connection.
+    pub(crate) fn with_connection(mut self, connection: Option<ConnectionUse>) -> Self {
+        self._connection = connection;
+        self
+    }
+}
+
 impl Drop for Place {
     fn drop(&mut self) {
-        self.0.send_modify(|streams| *streams -= 1);
+        self.streams.send_modify(|streams| *streams -= 1);
     }
 }

@@ -51,7 +51,7 @@ impl LoadStream {
         let size = MAX_REPORT.min(server.config.max_request_size);
         let bounds = Bounds { size, names: 0 };
         let memory = Arc::clone(&server.request_memory);
-        let place = server.take_place()?;
+        let place = server.take_place(&head.extensions)?;
         let info = StreamInfo::new(LoadService::NAME, Method::Stream, peer, Arc::default());
         let signal = Arc::default();
         server.open_streams.silent.add(&info, &signal);

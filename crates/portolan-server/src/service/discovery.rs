@@ -20,6 +20,7 @@ use crate::lease::Lease;
 use crate::peer::connection_of;
 use crate::shared::Shared;
 use crate::stream::{Call, spawn};
+use crate::transport::ConnectionUse;
 use crate::wire::{Bounds, Requests};
 
 /// A discovery service for a tonic server.
@@ -54,7 +55,8 @@ fn open(
     }
     let (head, body) = request.into_parts();
     let peer = accept(server, &head)?;
-    let place = server.take_place()?;
+    let place = server.take_place(&head.extensions)?;
+    let place = place.with_connection(ConnectionUse::of_call(&head.extensions));
     let bounds = Bounds {
         size: config.max_request_size,
         names: server.session.limits().names(),

@@ -8,11 +8,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use dashmap::DashMap;
-use futures_util::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
+use super::closer::Closer;
 use super::first_bytes::FirstBytes;
 use crate::limits::handshakes::{Handshake, Handshakes, Layers};
 use crate::log::Limited;
@@ -29,20 +29,6 @@ struct Shared {
     peers: DashMap<Option<SocketAddr>, Vec<Arc<Closer>>>,
     handshakes: Arc<Handshakes>,
     wrong_protocols: Arc<Limited>,
-}
-
-/// Closes one connection from outside of its task.
-#[derive(Debug, Default)]
-struct Closer {
-    closed: AtomicBool,
-    task: AtomicWaker,
-}
-
-impl Closer {
-    fn close(&self) {
-        self.closed.store(true, Ordering::Release);
-        self.task.wake();
-    }
 }
 
 impl Connections {
@@ -88,8 +74,9 @@ impl Connections {
             return None;
         }
         shared.open.fetch_add(1, Ordering::AcqRel);
-        let peer = stream.peer_addr().ok();
-        let closer = Arc::<Closer>::default();
+        let addresses = stream.connect_info();
+        let peer = addresses.remote_addr();
+        let closer = Closer::register(&addresses);
         shared
             .peers
             .entry(peer)
@@ -126,6 +113,7 @@ struct Open {
 
 impl Drop for Open {
     fn drop(&mut self) {
+        self.closer.unregister();
         self.all.0.peers.remove_if_mut(&self.peer, |_, closers| {
             closers.retain(|closer| !Arc::ptr_eq(closer, &self.closer));
             closers.is_empty()
@@ -160,10 +148,7 @@ impl Connection {
 
     /// Returns the TCP stream, unless the connection was closed. Closing it wakes the waiting task.
     fn stream(&mut self, cx: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
-        let closer = &self.open.closer;
-        // The waker is registered before the check, so a `close` in between is not missed.
-        closer.task.register(cx.waker());
-        if closer.closed.load(Ordering::Acquire) {
+        if self.open.closer.is_closed(cx.waker()) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         if let Some(handshake) = &mut self.handshake

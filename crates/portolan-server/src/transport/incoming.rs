@@ -42,7 +42,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// ```
 ///
 /// Unlike tonic's own listener, it pauses when file descriptors run out, and [limits](Self::with_max_connections) the number of
-/// connections. It also sets `TCP_NODELAY` and TCP keepalive, and lets you [close](Connections::close) connections.
+/// connections. It also sets `TCP_NODELAY` and TCP keepalive, and lets you [close](Connections::close) connections. On TCP, a
+/// server that is [not ready](crate::XdsServer::set_ready) can close the connections of the clients that it refuses.
 #[derive(Debug)]
 #[must_use = "it accepts when it is polled"]
 pub struct Incoming {

@@ -134,7 +134,10 @@ impl Serve {
     ///    replies and with a status.
     /// 3. Connections without calls are closed. The remaining ones are closed after the grace period.
     ///
-    /// Dropping the future closes all connections immediately.
+    /// **The shutdown is final**, and ends the streams on all ports of the [`XdsServer`]. A call that starts after it logs an
+    /// error, closes its port and returns `Ok` immediately.
+    ///
+    /// Dropping the future before the signal closes only this port and its connections, immediately. You can then serve again.
     ///
     /// # Errors
     /// Returns the error of tonic's transport.
@@ -163,6 +166,14 @@ impl Serve {
     }
 
     async fn run(mut self, signal: oneshot::Receiver<()>) -> Result<(), Error> {
+        if self.xds.is_draining() {
+            // An open port would attract clients, and pass TCP probes. Only tonic can construct its error type.
+            tracing::error!(
+                remedy = "to stop serving for a while, call `set_ready(false)`, or drop the future of `until` instead of completing its signal",
+                "the server has shut down, and cannot serve again"
+            );
+            return Ok(());
+        }
         // tonic spawns a task for each connection, which would outlive this future if it is dropped.
         let connections = CloseOnDrop(self.incoming.connections());
         let window = self.xds.drain_window();

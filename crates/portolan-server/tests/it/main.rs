@@ -2,7 +2,7 @@
 //!
 //! Most tests call the service without a transport, so that they control what is polled and when. The clock is tokio's
 //! paused one. The tests in `http2` use tonic's server in memory, also with the paused clock. The tests in `loopback`,
-//! `transport`, `mtls` and `tenants` use TCP.
+//! `transport`, `standby`, `mtls` and `tenants` use TCP.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -36,6 +36,7 @@ mod responses;
 mod schema;
 mod services;
 mod source;
+mod standby;
 mod start_queue;
 mod status;
 mod tenants;

@@ -18,7 +18,16 @@ pub(crate) struct Warnings {
 
 impl Warnings {
     pub(crate) fn record() -> Self {
-        let lines = Lines::default();
+        Self::of_level(Level::WARN)
+    }
+
+    /// Records errors instead of warnings.
+    pub(crate) fn record_errors() -> Self {
+        Self::of_level(Level::ERROR)
+    }
+
+    fn of_level(level: Level) -> Self {
+        let lines = Lines(Arc::default(), level);
         Self {
             _second: Dispatch::new(registry()),
             _guard: set_default(registry().with(lines.clone())),
@@ -46,12 +55,12 @@ impl Warnings {
     }
 }
 
-#[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<String>>>);
+#[derive(Clone)]
+struct Lines(Arc<Mutex<Vec<String>>>, Level);
 
 impl<S: Subscriber> Layer<S> for Lines {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if *event.metadata().level() == Level::WARN {
+        if *event.metadata().level() == self.1 {
             let mut line = String::new();
             event.record(&mut |field: &Field, value: &dyn Debug| {
                 line += &format!("{field}={value:?} ")
