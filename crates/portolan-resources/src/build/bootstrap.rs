@@ -13,7 +13,7 @@ use portolan_types::envoy::config::core::v3::health_check::HealthChecker;
 use portolan_types::envoy::config::core::v3::socket_address::PortSpecifier;
 use portolan_types::envoy::config::core::v3::transport_socket::ConfigType;
 use portolan_types::envoy::config::core::v3::{
-    ApiConfigSource, BackoffStrategy, Node, RetryPolicy, TransportSocket,
+    ApiConfigSource, BackoffStrategy, ConfigSource, Node, RetryPolicy, TransportSocket,
 };
 use portolan_types::envoy::config::endpoint::v3::lb_endpoint::HostIdentifier;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
@@ -45,6 +45,9 @@ pub const RAISED_REGEX_LIMIT: u32 = 32_768;
 ///
 /// The runtime has one static layer, `portolan`. It raises the size limit of regular
 /// expressions from 100 to 32,768, because Envoy otherwise rejects an expression such as `[a-zA-Z0-9_-]{1,32}`.
+///
+/// If the control plane is unreachable or has no snapshot, this Envoy reports ready after 30 s, without listeners. To prevent that,
+/// set the [initial fetch timeout](InitialFetchExt::with_initial_fetch_timeout) to zero.
 ///
 /// Envoy reads the encoded message from a file that ends with `.pb`. The crate `portolan-files` writes it as YAML.
 ///
@@ -231,8 +234,13 @@ impl BootstrapExt for Bootstrap {
         let resources = self.dynamic_resources.get_or_insert_default();
         if let Some(service) = resources.ads_config.take() {
             let source = config_source::of(ConfigSourceSpecifier::ApiConfigSource(service));
-            resources.cds_config = Some(source.clone());
-            resources.lds_config = Some(source);
+            for config in [&mut resources.cds_config, &mut resources.lds_config] {
+                let initial_fetch_timeout = config.take().and_then(|old| old.initial_fetch_timeout);
+                *config = Some(ConfigSource {
+                    initial_fetch_timeout,
+                    ..source.clone()
+                });
+            }
         }
         self
     }
@@ -321,6 +329,41 @@ impl AuthorityExt for Bootstrap {
     }
 }
 
+/// The setter for how long a new Envoy waits for its configuration.
+pub trait InitialFetchExt: Sealed {
+    /// Sets how long a new Envoy waits for its first clusters, and then for its first listeners, before it reports ready without
+    /// them. Zero means no limit. Envoy's default is 15 s for each.
+    ///
+    /// With zero, a probe of Envoy's `/ready` keeps traffic away until the control plane has responded. An empty response counts,
+    /// and so does one that Envoy NACKs. Static listeners wait too, and an Envoy whose group has no snapshot never becomes ready.
+    /// Routes, endpoints and secrets keep their own timeouts.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use portolan_resources::build;
+    /// use portolan_resources::build::all_setters::InitialFetchExt;
+    ///
+    /// let server = build::strict_dns_cluster("control_plane", "xds.example", 18000);
+    /// let bootstrap = build::bootstrap(build::node("edge-1", "edge"), server)
+    ///     .with_initial_fetch_timeout(Duration::ZERO);
+    /// ```
+    #[must_use]
+    fn with_initial_fetch_timeout(self, timeout: Duration) -> Self;
+}
+
+impl InitialFetchExt for Bootstrap {
+    fn with_initial_fetch_timeout(mut self, timeout: Duration) -> Self {
+        if let Some(resources) = &mut self.dynamic_resources {
+            let sources = [&mut resources.cds_config, &mut resources.lds_config];
+            for source in sources.into_iter().flatten() {
+                source.initial_fetch_timeout = Some(duration(timeout));
+            }
+        }
+        self
+    }
+}
+
 /// The clusters that a service uses.
 fn targets(service: &mut ApiConfigSource) -> impl Iterator<Item = &mut EnvoyGrpc> {
     let services = service.grpc_services.iter_mut();
@@ -366,6 +409,27 @@ mod tests {
         assert_eq!(first, last);
         let mut separate = last;
         assert_eq!(services(&mut separate).count(), 2);
+    }
+
+    #[test]
+    fn the_initial_fetch_timeout_applies_to_clusters_and_listeners_in_any_order() {
+        let timeouts = |bootstrap: Bootstrap| {
+            let resources = bootstrap.dynamic_resources.unwrap();
+            let sources = [resources.cds_config, resources.lds_config];
+            sources.map(|source| source.unwrap().initial_fetch_timeout)
+        };
+        assert_eq!(timeouts(bootstrap()), [None; 2]);
+        assert_eq!(timeouts(bootstrap().with_separate_streams()), [None; 2]);
+        for timeout in [Duration::ZERO, Duration::from_secs(7)] {
+            let set = |bootstrap: Bootstrap| bootstrap.with_initial_fetch_timeout(timeout);
+            for bootstrap in [
+                set(bootstrap()),
+                set(bootstrap()).with_separate_streams(),
+                set(bootstrap().with_separate_streams()),
+            ] {
+                assert_eq!(timeouts(bootstrap), [Some(duration(timeout)); 2]);
+            }
+        }
     }
 
     #[test]

@@ -156,7 +156,8 @@ pub use tls::{
 pub use udp::udp_listener;
 pub use vhds::{vhds_host, vhds_route_configuration};
 
-/// Every builder trait in one glob import: [`setters`], [`gateway`], [`tcp`] and [`grpc`].
+/// Every builder trait in one glob import: [`setters`], [`gateway`], [`tcp`], [`grpc`] and
+/// [`InitialFetchExt`](all_setters::InitialFetchExt).
 ///
 /// ```
 /// use portolan_resources::build;
@@ -172,6 +173,7 @@ pub use vhds::{vhds_host, vhds_route_configuration};
 /// Later releases add their traits here. If you define extension traits for Envoy's messages, a new setter can collide with one of
 /// your methods; import the individual modules to avoid that.
 pub mod all_setters {
+    pub use super::bootstrap::InitialFetchExt;
     #[doc(no_inline)]
     pub use super::{gateway::*, grpc::*, setters::*, tcp::*};
 }
