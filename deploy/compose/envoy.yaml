@@ -29,9 +29,11 @@ static_resources:
 dynamic_resources:
   lds_config:
     ads: {}
+    initial_fetch_timeout: 0s
     resource_api_version: V3
   cds_config:
     ads: {}
+    initial_fetch_timeout: 0s
     resource_api_version: V3
   ads_config:
     api_type: DELTA_GRPC

@@ -4,9 +4,10 @@ use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
-use portolan::resources::build::{self, setters::*};
+use portolan::resources::build::{self, all_setters::InitialFetchExt, setters::*};
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::cluster::v3::cluster::TransportSocketMatch;
 use portolan::types::envoy::config::core::v3::Node;
@@ -99,6 +100,10 @@ pub(crate) struct Args {
     /// Use the SotW variant of the protocol instead of delta.
     #[arg(long)]
     sotw: bool,
+    /// How long a new Envoy waits for its clusters, and then for its listeners, before it reports ready without them. With 0s, it
+    /// waits until the control plane responds, and so do static listeners that you add. Envoy's own default is 15s.
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = humantime::parse_duration, conflicts_with_all = ["grpc", "files"])]
+    initial_fetch_timeout: Duration,
     /// Keep what cannot be served of this static configuration: its other sections, its secrets, and the clusters that Envoy
     /// needs at its start. Its node supplies the default of --cluster.
     #[arg(long, value_name = "FILE", value_parser = StaticConfig::read, conflicts_with = "grpc")]
@@ -201,7 +206,8 @@ fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
             verify_each_replica(&mut server, &replicas, tls);
         }
     }
-    let mut bootstrap = build::bootstrap(node(&args, group)?, server);
+    let mut bootstrap = build::bootstrap(node(&args, group)?, server)
+        .with_initial_fetch_timeout(args.initial_fetch_timeout);
     if args.load_reports {
         if args.replica.len() > 1 {
             complain(

@@ -128,8 +128,9 @@
 //!     transport_api_version: V3
 //!     set_node_on_first_message_only: true  # otherwise each ACK repeats about 60 kB
 //!     grpc_services: [{ envoy_grpc: { cluster_name: control_plane } }]
-//!   cds_config: { resource_api_version: V3, ads: {} }
-//!   lds_config: { resource_api_version: V3, ads: {} }
+//!   # Without 0s, Envoy reports ready after 30 s even if it has received nothing.
+//!   cds_config: { resource_api_version: V3, ads: {}, initial_fetch_timeout: 0s }
+//!   lds_config: { resource_api_version: V3, ads: {}, initial_fetch_timeout: 0s }
 //! static_resources:
 //!   clusters:
 //!   - name: control_plane

@@ -1,7 +1,9 @@
 //! The Envoy bootstrap for this control plane.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
+use portolan::build::all_setters::InitialFetchExt;
 use portolan::files::{WriteError, to_yaml};
 use portolan::prelude::*;
 
@@ -12,7 +14,8 @@ pub(crate) const ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALH
 pub(crate) fn yaml(address: SocketAddr) -> Result<String, WriteError> {
     let server = build::static_cluster("control_plane", [address]);
     let node = build::node("quickstart", "quickstart");
-    to_yaml(&build::bootstrap(node, server).with_admin(ADMIN))
+    let bootstrap = build::bootstrap(node, server).with_admin(ADMIN);
+    to_yaml(&bootstrap.with_initial_fetch_timeout(Duration::ZERO))
 }
 
 /// Prints how to start Envoy with the bootstrap.

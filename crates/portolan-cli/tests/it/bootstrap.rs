@@ -38,6 +38,26 @@ fn the_bootstrap_of_envoy_has_a_valid_cluster_for_the_control_plane() {
 }
 
 #[test]
+fn envoy_waits_for_its_clusters_and_listeners_unless_the_flag_sets_a_timeout() {
+    let directory = tempfile::TempDir::new().unwrap();
+    let file = directory.path().join("static.yaml");
+    std::fs::write(&file, "static_resources: {clusters: [{name: web}]}").unwrap();
+    let from = file.to_str().unwrap();
+    for (options, timeout) in [
+        (&[][..], "0s"),
+        (&["--sotw", "--replica", "a:1", "--load-reports"], "0s"),
+        (&["--from", from], "0s"),
+        (&["--initial-fetch-timeout", "1m"], "60s"),
+    ] {
+        let text = bootstrap(options);
+        let setting = format!("    initial_fetch_timeout: {timeout}\n");
+        assert_eq!(text.matches(&setting).count(), 2, "{text}");
+    }
+    let text = bootstrap(&["--files", "/var/lib/xds"]);
+    assert!(!text.contains("initial_fetch_timeout"), "{text}");
+}
+
+#[test]
 fn the_bootstrap_of_grpc_has_the_address_of_the_server() {
     let text = bootstrap(&["--grpc", "--host", "xds.example", "--port", "443"]);
     assert!(
@@ -75,6 +95,14 @@ fn flags_with_which_envoy_cannot_connect_are_errors() {
     for (options, reason) in [
         (["--id=", "--sotw"], "--id is empty"),
         (["--id=a", "--fail-on-data-errors"], "--grpc"),
+        (
+            ["--grpc", "--initial-fetch-timeout=1s"],
+            "cannot be used with",
+        ),
+        (
+            ["--files=a", "--initial-fetch-timeout=1s"],
+            "cannot be used with",
+        ),
         (
             ["--id=a", "--host=xds.example:443"],
             "without a scheme or a port",

@@ -57,6 +57,16 @@ const BALANCED: &[(&str, &str)] = &[
     ("xds.example", "--replica 127.0.0.1:PORT --host xds.example"),
 ];
 
+const CLUSTER: &str =
+    r#"{"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", "name": "hello"}"#;
+
+const LISTENER: &str = r#"{
+    "@type": "type.googleapis.com/envoy.config.listener.v3.Listener", "name": "hello",
+    "address": {"socket_address": {"address": "127.0.0.1", "port_value": 0}},
+    "filter_chains": [{"filters": [{"name": "echo", "typed_config": {
+        "@type": "type.googleapis.com/envoy.extensions.filters.network.echo.v3.Echo"}}]}]
+}"#;
+
 struct Stage {
     args: &'static Args,
     authority: Authority,
@@ -82,17 +92,29 @@ pub(crate) fn add(runner: &mut Runner, args: &'static Args) {
     runner.add(case, async move || {
         Stage::new(args)?.wrong_certificate().await
     });
+    for flags in ["--port PORT", "--port PORT --sotw"] {
+        for (content, resource) in [("a cluster", CLUSTER), ("a listener", LISTENER)] {
+            let case = format!("bootstrap {flags} becomes ready with only {content}");
+            runner.add(case, async move || {
+                Stage::new(args)?.ready_with(resource, flags).await
+            });
+        }
+    }
     runner.add("REST with TLS and HTTP/1.1", async move || {
         Stage::new(args)?.rest().await
     });
 }
 
+/// Adds the case that mostly waits.
+pub(crate) fn add_unconfigured(runner: &mut Runner, args: &'static Args) {
+    let case = "an Envoy without a control plane becomes ready only with a timeout";
+    runner.add(case, async move || Stage::new(args)?.unconfigured().await);
+}
+
 impl Stage {
     fn new(args: &'static Args) -> Result<Self, TestError> {
         let resources = TempDir::new()?;
-        let cluster =
-            r#"{"@type": "type.googleapis.com/envoy.config.cluster.v3.Cluster", "name": "hello"}"#;
-        fs::write(resources.path().join("hello.json"), cluster)?;
+        fs::write(resources.path().join("hello.json"), CLUSTER)?;
         Ok(Self {
             args,
             authority: Authority::default(),
@@ -108,6 +130,26 @@ impl Stage {
         };
         let (_server, address) = self.serve(name, &options).await?;
         receives_the_cluster(&self.envoy(flags, address).await?).await
+    }
+
+    async fn ready_with(&self, resource: &str, flags: &str) -> Result<(), TestError> {
+        fs::write(self.resources.path().join("hello.json"), resource)?;
+        let (_server, address) = self.serve(None, &[]).await?;
+        becomes_ready(&self.envoy(flags, address).await?).await
+    }
+
+    async fn unconfigured(&self) -> Result<(), TestError> {
+        let address = free_address().await?;
+        let waiting = self.envoy("--port PORT", address).await?;
+        // The two timeouts pass one after the other, and exceed Envoy's default for the clusters.
+        let flags = "--port PORT --initial-fetch-timeout 8s";
+        becomes_ready(&self.envoy(flags, address).await?).await?;
+        let timeouts = waiting.stat("cluster_manager.cds.init_fetch_timeout");
+        ensure(
+            timeouts.await? == 0,
+            "Envoy has stopped waiting for clusters",
+        )?;
+        ensure(!is_ready(&waiting).await?, "Envoy is ready")
     }
 
     async fn balanced(&self, host: &str, flags: &str) -> Result<(), TestError> {
@@ -215,6 +257,15 @@ impl Stage {
         )?;
         Envoy::start_yaml(&self.args.envoy, std::str::from_utf8(&output.stdout)?).await
     }
+}
+
+async fn is_ready(envoy: &Envoy) -> Result<bool, TestError> {
+    Ok(envoy.json("/server_info").await?["state"] == "LIVE")
+}
+
+async fn becomes_ready(envoy: &Envoy) -> Result<(), TestError> {
+    let check = || async { ensure(is_ready(envoy).await?, envoy.log()) };
+    Ok(eventually("readiness", TIMEOUT, check).await?)
 }
 
 async fn receives_the_cluster(envoy: &Envoy) -> Result<(), TestError> {

@@ -56,6 +56,7 @@ fn main() -> Result<ExitCode, TestError> {
     versions::add(&mut runner, args)?;
     runner.run(1);
     // These cases mostly wait for an expiry.
+    bootstraps::add_unconfigured(&mut runner, args);
     #[cfg(unix)]
     renewals::add(&mut runner, args);
     Ok(runner.finish(3))
