@@ -21,6 +21,9 @@ mod from_go_control_plane {}
 #[doc = include_str!("../../docs/guide/large-gateway.md")]
 mod large_gateway {}
 
+#[doc = include_str!("../../docs/guide/lifecycle.md")]
+mod lifecycle {}
+
 #[doc = include_str!("../../docs/guide/message-types.md")]
 mod message_types {}
 

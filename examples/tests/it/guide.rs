@@ -7,7 +7,12 @@ use portolan_examples::{DemoClient, node};
 
 #[test]
 fn the_snippets_match_the_guide() {
+    let lifecycle = include_str!("../../../docs/guide/lifecycle.md");
     for (page, snippet) in [
+        (lifecycle, include_str!("snippets/start.rs")),
+        (lifecycle, include_str!("snippets/first_model.rs")),
+        (lifecycle, include_str!("snippets/standby.rs")),
+        (lifecycle, include_str!("snippets/stop.rs")),
         (
             include_str!("../../../docs/guide/node-hash-and-callbacks.md"),
             include_str!("snippets/roles.rs"),

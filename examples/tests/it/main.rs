@@ -6,6 +6,7 @@
 )]
 
 mod guide;
+mod lifecycle;
 mod multi_tenant_gateway;
 mod production;
 mod programs;

@@ -1,0 +1,23 @@
+use std::time::Duration;
+
+use portolan::prelude::*;
+use tokio::time::sleep;
+
+/// Pass `shutdown_signal()` as `signal`.
+async fn serve<M>(
+    plane: &ControlPlane<M, String>,
+    incoming: Incoming,
+    signal: impl Future,
+) -> Result<(), BoxError> {
+    let stop = async {
+        signal.await;
+        // Health checks and load balancers need time to notice.
+        plane.xds().set_ready(false);
+        sleep(Duration::from_secs(2)).await;
+        // Open streams still receive updates. A slow proxy delays the stop by at most 5 s.
+        let scope = WaitScope::all().without_delayed_removals();
+        let _ = plane.publisher().wait(scope, Duration::from_secs(5)).await;
+    };
+    plane.serve(incoming).with_grace(Duration::from_secs(1)).until(stop).await?;
+    Ok(())
+}
