@@ -124,6 +124,10 @@ impl Evaluation {
         if !run.has_reads_of(self.revision) {
             return false;
         }
+        // Another job has found this run in a cycle. The part that reads it may be in that cycle too, and only a new call can tell.
+        if run.reads.is_volatile && self.is_read_by_part() {
+            return false;
+        }
         if run.verified_at.load(Ordering::Relaxed) == self.revision {
             return true;
         }
@@ -137,6 +141,13 @@ impl Evaluation {
         }
         run.verified_at.store(self.revision, Ordering::Relaxed);
         true
+    }
+
+    /// Whether a part, and not just the function of the group, needs the part on top of the stack.
+    fn is_read_by_part(&self) -> bool {
+        let stack = self.stack.borrow();
+        let mut readers = stack.iter().rev().skip(1);
+        readers.any(|reader| reader.part != self.root)
     }
 
     /// Runs the function of the part on top of the stack. `before` is its latest run.
