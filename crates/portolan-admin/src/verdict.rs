@@ -6,7 +6,7 @@
 
 use std::time::SystemTime;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan_core::{Name, ResourceTypes, TypeUrl};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 
@@ -16,16 +16,11 @@ use crate::type_names::type_name;
 /// The group has no publication, or only a stored one that may be older than what a running node has.
 const UNPUBLISHED: &str = "gets no response until its group has a configuration for it";
 
-/// Envoy requests no clusters on a new stream while one is warming.
-const NO_CLUSTERS: &str = "has not requested clusters";
-
 /// Envoy watches the files of a secret that it has NACKed, and does not report that it has loaded them.
 const SECRET_FILES: &str = "; the secret names files, which Envoy 1.37 or newer loads by itself when they arrive, so check its /certs";
 
 /// Envoy's error if the directory of such a file is missing. It then never loads the file.
 const NO_WATCH: &str = "unable to add filesystem watch";
-
-const ADS: &str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
 
 impl NodeVerdict {
     fn latest(since: SystemTime) -> Self {
@@ -133,24 +128,17 @@ impl NodeVerdict {
         if stream.generation().is_none() {
             return Some(Self::behind(since, UNPUBLISHED));
         }
-        // A client with a wildcard is a proxy, so its clusters should have come before its endpoints.
-        let has_wildcard = requested.iter().any(TypeStatus::is_wildcard);
-        if has_wildcard && has_requested(stream, &ENDPOINT) && !has_requested(stream, &CLUSTER) {
-            return Some(Self::behind(since, NO_CLUSTERS));
-        }
         if unanswered.is_some() {
             return unanswered;
+        }
+        if let Some(url) = stream.expected_request() {
+            return Some(Self::behind(since, missing_request(stream, url, types)));
         }
         let delays_removals = requested
             .iter()
             .any(|ty| ty.transition().delayed_removals_len() > 0);
         if delays_removals {
             return None;
-        }
-        // Without endpoints, only the lack of another reason shows that the stream waits for this request.
-        let is_ads = stream.info().service() == ADS;
-        if is_ads && has_requested(stream, &LISTENER) && !has_requested(stream, &CLUSTER) {
-            return Some(Self::behind(since, NO_CLUSTERS));
         }
         Some(Self::behind(
             since,
@@ -293,8 +281,23 @@ fn short_name(ty: &TypeStatus, types: &ResourceTypes) -> String {
     types.get(ty.type_url().as_str()).short_name().to_owned()
 }
 
-fn has_requested(stream: &StreamStatus, url: &TypeUrl) -> bool {
-    stream.types().iter().any(|ty| ty.type_url() == url)
+/// The reason of a stream on which the server expects a request for this type.
+fn missing_request(stream: &StreamStatus, url: &TypeUrl, types: &ResourceTypes) -> String {
+    let plurals = [
+        (CLUSTER, "clusters"),
+        (ENDPOINT, "endpoints"),
+        (LISTENER, "listeners"),
+        (ROUTE, "routes"),
+        (SECRET, "secrets"),
+    ];
+    let resources = match plurals.iter().find(|(known, _)| known == url) {
+        Some((_, plural)) => (*plural).to_owned(),
+        None => format!("{} resources", types.get(url.as_str()).short_name()),
+    };
+    match stream.of_type(url) {
+        Some(_) => format!("has not requested the new {resources}"),
+        None => format!("has not requested {resources}"),
+    }
 }
 
 /// The start of the stream if its client has ACKed nothing.

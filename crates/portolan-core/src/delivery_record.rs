@@ -14,15 +14,18 @@ use crate::{Generation, Name, TypeUrl};
 pub struct DeliveryRecord {
     /// The publication, in the numbers of the stream. Those of a part of its source differ.
     pub generation: Generation,
-    /// The types of which the client lacks a permitted change, or has not answered it.
+    /// The types of which the client lacks a permitted change, has not answered it, or is expected to request more.
     pub unanswered: Vec<TypeUrl>,
+    /// The type of the next request that the server expects. The client's ACKs do not cover the publication without that request.
+    pub expected_request: Option<TypeUrl>,
     /// The new and changed resources that a transition delays, also if the client has not subscribed to them yet.
     pub delayed_updates: Vec<(TypeUrl, Name)>,
     /// The permitted resources of NACKed responses, ordered by type in the order of their ranks, and then by name.
     pub rejected: Vec<RejectedResource>,
     /// The secrets that the client requests and a published resource needs, but that are not published.
     pub missing_secrets: Vec<MissingSecret>,
-    /// Whether the client has answered all changes that it subscribes to. The stream has then settled, unless a removal is delayed.
+    /// Whether the client has answered all changes that it subscribes to, and no request is expected. The stream has then settled,
+    /// unless a removal is delayed.
     pub is_answered: bool,
 }
 

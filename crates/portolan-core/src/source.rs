@@ -147,7 +147,8 @@ pub struct TurnEnd<'a> {
     pub loaded: &'a Snapshot,
     /// The loaded snapshot without the updates and removals that a transition delays.
     pub permitted: &'a Snapshot,
-    /// The types of which the client NACKed a permitted resource. `None` until the client has answered all responses.
+    /// The types of which the client NACKed a permitted resource. `None` until the client has answered all responses. Without
+    /// a NACK, it is also `None` while the server expects a further request.
     pub nacked: Option<&'a [TypeUrl]>,
     /// Whether the view ends with this request, and the client polls again later.
     pub is_poll: bool,
@@ -167,12 +168,9 @@ pub struct TurnEnd<'a> {
     /// The types that only other parts of a `MuxCache` serve.
     #[doc(hidden)]
     pub foreign_types: &'a [TypeUrl],
-    /// The types in which the client has subscribed to further resources since the previous turn loaded.
+    /// The types in which the client has subscribed to further resources since the previous turn loaded, or is expected to.
     #[doc(hidden)]
     pub requested_types: &'a [TypeUrl],
-    /// Whether this is a new ADS stream whose request for clusters may still follow.
-    #[doc(hidden)]
-    pub may_request_clusters: bool,
 }
 
 impl<'a> TurnEnd<'a> {
@@ -194,7 +192,6 @@ impl<'a> TurnEnd<'a> {
             combined: loaded,
             foreign_types: &[],
             requested_types: &[],
-            may_request_clusters: false,
         }
     }
 

@@ -81,6 +81,16 @@ impl ClientFeatures {
         self.is_envoy
     }
 
+    /// Whether a starting client requests its listeners only when its clusters are ready.
+    pub(crate) const fn requests_listeners_last(self) -> bool {
+        self.is_envoy
+    }
+
+    /// Whether the client ACKs a resource before it requests the names in it, as gRPC does. Envoy uses the opposite order.
+    pub(crate) const fn requests_after_ack(self) -> bool {
+        !self.legacy_wildcard && !self.is_envoy
+    }
+
     /// Whether the client doubles its pause before each reconnect until it gets a response.
     pub(crate) const fn backs_off_until_response(self) -> bool {
         self.is_envoy

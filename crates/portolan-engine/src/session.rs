@@ -177,6 +177,8 @@ impl Session {
             self.turns.abort();
         })?;
         if let Some((at, claim)) = new_type {
+            let first_requests = &mut self.client.expected_requests.first;
+            first_requests.note_request(self.client.types[at].url(), claim != Claim::Nothing);
             let claim = self.correct_claim(at, claim);
             self.planner.add_type(&self.client.types[at], claim);
         }
@@ -257,6 +259,7 @@ impl Session {
         let wait = client.stream.config.unread_after();
         client.needs_turn |= self.planner.expire(now);
         client.needs_turn |= client.empty_replies.expire(now);
+        client.needs_turn |= client.expected_requests.expire(now);
         self.postponed_turn.review(client, now);
         for state in &mut client.types {
             client.needs_turn |= state.ttls.expire(now);
@@ -414,6 +417,7 @@ impl Session {
             self.planner.deadline(),
             self.postponed_turn.deadline(),
             client.empty_replies.deadline(),
+            client.expected_requests.deadline,
         ]);
         deadlines.flatten().min()
     }

@@ -232,7 +232,6 @@ impl View for MuxView {
             own.combined = turn.combined;
             own.foreign_types = self.routes.foreign_types(at);
             own.requested_types = turn.requested_types;
-            own.may_request_clusters = turn.may_request_clusters;
             part.view.turn_ended(&own);
         }
     }

@@ -48,6 +48,13 @@ impl ResourceSet {
         chunks.any(|chunk| chunk.refers_to(references, target, name))
     }
 
+    /// Whether a resource of this set refers to any resource of type `target`. Reads only the summaries of the chunks.
+    #[doc(hidden)]
+    pub fn refers_to_type(&self, references: &dyn References, target: &TypeUrl) -> bool {
+        let mut chunks = self.chunks().iter();
+        chunks.any(|chunk| chunk.summary(references).refers_to_type(target))
+    }
+
     fn index_for_query(&self, references: &dyn References) -> Option<Arc<Index>> {
         if self.chunks().len() <= FEW_CHUNKS {
             return None;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | the resources that the client has | `delivered`, `substitutes`; their expiry: `ttl`, `leases` |
 //! | the replies that it waits for | `pending_replies`, `early_replies`, `empty_replies`, `config_source_resends` |
+//! | the requests that it has yet to send | `expected_requests`, `first_requests`, `name_requests` |
 //! | responses without an ACK | `in_flight`, `response_names`, `read_progress`, `pacing` |
 //! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`, `confirmations`; the search for the invalid one: `suspects` |
 //! | ACKs that prove nothing | `false_acks`, `remembered_nack`; across servers: `nack_marks` |
@@ -17,13 +18,16 @@ mod delivered;
 mod early_replies;
 mod empty_replies;
 mod expected_reports;
+mod expected_requests;
 mod false_acks;
+mod first_requests;
 mod in_flight;
 mod leases;
 mod nack_causes;
 pub(crate) mod nack_marks;
 mod nack_retry;
 mod nacked;
+mod name_requests;
 mod pacing;
 mod pending_replies;
 mod read_progress;
@@ -51,7 +55,9 @@ pub(crate) use self::delivered::{Delivered, FEW_CLAIMS};
 pub(crate) use self::early_replies::{EarlyNames, EarlyReplies};
 pub(crate) use self::empty_replies::EmptyReplies;
 pub(crate) use self::expected_reports::{ExpectedReports, Fit, hash_version};
+use self::expected_requests::ExpectedRequests;
 pub(crate) use self::false_acks::FalseAcks;
+pub(crate) use self::first_requests::Opening;
 pub(crate) use self::in_flight::{InFlight, ResponseId, SentResponse};
 use self::leases::Leases;
 pub(crate) use self::nacked::{NackedBatches, NackedResources};
@@ -76,6 +82,7 @@ pub(crate) struct Client {
     pub(crate) read_progress: ReadProgress,
     pub(crate) early_replies: EarlyReplies,
     pub(crate) empty_replies: EmptyReplies,
+    pub(crate) expected_requests: ExpectedRequests,
     pub(crate) config_source_resends: ConfigSourceResends,
     /// Resources that the client did not ACK on its previous stream, until they are sent again.
     pub(crate) unacked: Vec<UnackedResources>,
@@ -112,6 +119,7 @@ impl Client {
             read_progress: ReadProgress::default(),
             early_replies: EarlyReplies::default(),
             empty_replies: EmptyReplies::default(),
+            expected_requests: ExpectedRequests::default(),
             config_source_resends: ConfigSourceResends::default(),
             unacked: Vec::new(),
             absent_secrets: Box::default(),

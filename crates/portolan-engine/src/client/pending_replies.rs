@@ -63,6 +63,13 @@ impl PendingReplies {
         self.initial.is_none() && !concerns_all && self.names.is_empty()
     }
 
+    /// Whether a reply is pending that no transition delays, and that is more than a refresh of TTLs.
+    pub(crate) fn has_undelayed(&self) -> bool {
+        let concerns_all = self.initial.is_some() || self.wildcard || self.resends_all;
+        let mut reasons = self.names.values();
+        concerns_all || reasons.any(|reason| *reason != ReplyReason::Delayed)
+    }
+
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }

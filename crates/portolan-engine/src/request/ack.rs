@@ -29,6 +29,7 @@ impl Client {
         let variant = self.stream.variant;
         let confirms = self.stream.confirms;
         let state = &mut self.types[at];
+        self.expected_requests.first.note_answer(state.url());
         let nonce = Nonce::parse(text);
         let mut answered = None;
         if let Some(nonce) = nonce {

@@ -18,6 +18,7 @@ mod compose;
 mod delivery;
 mod diff;
 mod encoding;
+mod expect_requests;
 mod find_invalid;
 mod full_state;
 mod lookups;

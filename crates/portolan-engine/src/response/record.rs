@@ -32,7 +32,9 @@ pub(super) struct EndedTurn<'a> {
     pub(super) permitted: &'a Snapshot,
     /// The types of which the turn has not sent all permitted changes.
     pub(super) incomplete: &'a [TypeUrl],
-    /// Whether the client has answered all permitted changes.
+    /// The types for which the server expects a request.
+    pub(super) expected: &'a [TypeUrl],
+    /// Whether the client has answered all permitted changes that it subscribes to.
     pub(super) has_answered_permitted: bool,
 }
 
@@ -41,10 +43,13 @@ impl EndedTurn<'_> {
     pub(super) fn record(&self) -> DeliveryRecord {
         let mut record = DeliveryRecord {
             generation: self.generation,
+            unanswered: self.expected.to_vec(),
+            expected_request: self.expected.first().cloned(),
             ..DeliveryRecord::default()
         };
         for state in &self.client.types {
-            if !self.has_answered_permitted && self.is_unanswered(state) {
+            let is_unanswered = !self.has_answered_permitted && self.is_unanswered(state);
+            if is_unanswered && !self.expected.contains(state.url()) {
                 record.unanswered.push(state.url().clone());
             }
             if !state.nacked.is_empty() || state.nacked.despite_acks().next().is_some() {
@@ -61,15 +66,13 @@ impl EndedTurn<'_> {
             record.missing_secrets.extend(self.missing_secret(name));
         }
         record.is_answered = self.has_answered_permitted
-            && !self.planner.delays_subscribed_update()
-            && !self.planner.awaits_clusters();
+            && self.expected.is_empty()
+            && !self.planner.delays_subscribed_update();
         record
     }
 
     fn is_unanswered(&self, state: &TypeState) -> bool {
-        state.has_suspects_to_send()
-            || !state.in_flight.is_settled()
-            || self.incomplete.contains(state.url())
+        self.client.has_open_exchange(state) || self.incomplete.contains(state.url())
     }
 
     /// The permitted resources of a type that count as NACKed.

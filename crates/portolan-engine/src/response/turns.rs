@@ -130,18 +130,28 @@ impl Turns {
             return;
         };
         turn.end(client, planner, now);
+        let expected = client.review_expected_requests(planner, turn.published(), now);
+        // All reports rely on this rule: ACKs count only if no request is expected, but a NACK counts immediately.
         let nacked = turn.nacked_types(client);
+        let nacked = nacked.filter(|types| !types.is_empty() || expected.is_empty());
         // A settled client is about to answer the responses of this turn, so its record would have no reader.
-        let needs_record = nacked.is_some() || self.progress.is_unsettled();
-        turn.report_end(client, planner, view, nacked.as_deref(), needs_record);
+        let needs_record = nacked.is_some() || !expected.is_empty() || self.progress.is_unsettled();
+        turn.report_end(
+            client,
+            planner,
+            view,
+            nacked.as_deref(),
+            &expected,
+            needs_record,
+        );
 
         // `Turn::end` requests another turn if the transition can go on.
         if turn.is_complete() && turn.view_had_subscriptions() && !client.needs_turn {
             self.coverage = Coverage::Complete;
         }
 
-        // A stream does not settle during a transition, even if the client has answered all that is permitted.
-        let nacked = nacked.filter(|_| !planner.is_delaying() && !planner.awaits_clusters());
+        // A settlement covers the whole publication, so even one with a NACK waits for expected requests and for a transition.
+        let nacked = nacked.filter(|_| expected.is_empty() && !planner.is_delaying());
         turn.report_cleared_nacks(client, nacked.as_ref().is_some_and(Vec::is_empty));
         match nacked {
             Some(types) => self.settle(

@@ -2,7 +2,6 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use portolan_core::internal::ReportedVersions;
-use portolan_core::well_known::CLUSTER;
 use portolan_core::{
     Delivery, Generation, Publication, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
     TypeUrl, View,
@@ -31,7 +30,6 @@ pub(super) struct WatchedView {
     /// The types with new subscriptions, until the end of a turn that has loaded after them.
     requested_types: RefCell<Vec<TypeUrl>>,
     has_request_since_load: Cell<bool>,
-    may_request_clusters: Cell<bool>,
 }
 
 impl WatchedView {
@@ -48,13 +46,7 @@ impl WatchedView {
             has_new_answers: Cell::default(),
             requested_types: RefCell::default(),
             has_request_since_load: Cell::default(),
-            may_request_clusters: Cell::default(),
         }
-    }
-
-    /// Marks an ADS stream. A reconnecting Envoy can request its clusters long after its other types.
-    pub(super) fn expect_cluster_request(&self) {
-        self.may_request_clusters.set(true);
     }
 
     /// Records a notification of the source.
@@ -114,9 +106,6 @@ impl View for WatchedView {
     }
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
-        if *change.type_url == CLUSTER {
-            self.may_request_clusters.set(false);
-        }
         if change.wildcard || !change.added.is_empty() {
             self.has_request_since_load.set(true);
             let requested = self.requested_types.get_mut();
@@ -163,17 +152,16 @@ impl View for WatchedView {
         if self.answers.borrow_mut().update(turn) {
             self.has_new_answers.set(true);
         }
-        // The session reports this only if it expects no request for clusters.
-        if turn.record.is_some_and(|record| record.is_answered) {
-            self.may_request_clusters.set(false);
-        }
-        let requested = self.requested_types.take();
+        let mut requested = self.requested_types.take();
+        let arrived = requested.len();
+        // The session lists the requests that it expects.
+        requested.extend_from_slice(turn.requested_types);
         let mut turn = *turn;
         turn.requested_types = &requested;
-        turn.may_request_clusters = self.may_request_clusters.get();
         self.view.turn_ended(&turn);
         if self.has_request_since_load.get() {
             // The next turn may send the reply.
+            requested.truncate(arrived);
             self.requested_types.replace(requested);
         }
     }

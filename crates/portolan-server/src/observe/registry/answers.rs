@@ -16,6 +16,8 @@ use super::secret_files::names_files;
 pub(crate) struct Answers {
     /// The newest publication of which the client has answered all changes, while a delayed removal kept the stream from settling.
     pub(super) before_removals: Option<Settlement>,
+    /// The type of the next request that the session expects.
+    pub(super) expected_request: Option<TypeUrl>,
     /// Behind a pointer, because most streams have no faults.
     faults: Option<Arc<Faults>>,
 }
@@ -38,6 +40,10 @@ impl Answers {
             return false;
         };
         let mut has_changed = self.update_faults(record, turn.loaded);
+        if self.expected_request != record.expected_request {
+            self.expected_request.clone_from(&record.expected_request);
+            has_changed = true;
+        }
         // The settlement that follows a steady turn has the same information.
         if record.is_answered && !turn.is_steady {
             let is_rejecting = turn.nacked.is_some_and(|types| !types.is_empty());

@@ -73,7 +73,7 @@ impl Entry {
         let mut rejects_others = false;
         self.update(|progress, _| {
             rejects_others = progress.answers.rejected() != answers.rejected();
-            progress.answers = answers;
+            progress.answered(answers);
         });
         rejects_others
     }

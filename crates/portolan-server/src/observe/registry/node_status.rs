@@ -216,8 +216,19 @@ impl StreamStatus {
         self.progress.settlement
     }
 
-    /// Whether the stream has settled: the client has ACKed or NACKed all responses for the latest publication. A new
-    /// publication counts as soon as the stream is notified, which is shortly after publishing.
+    /// The type of the next request that the server expects on this stream. The stream does not settle until the request arrives
+    /// or its time limit ends, because the client may still NACK the response.
+    ///
+    /// The server expects requests only on ADS: the other types of a client that has reconnected, the listeners of a starting
+    /// Envoy, and the resources to which gRPC's new listeners, routes and clusters refer.
+    #[must_use]
+    pub fn expected_request(&self) -> Option<&TypeUrl> {
+        self.progress.answers.expected_request.as_ref()
+    }
+
+    /// Whether the stream has settled: the client has ACKed or NACKed all responses for the latest publication, and the server
+    /// [expects no further request](Self::expected_request). A new publication counts as soon as the stream is notified, which
+    /// is shortly after publishing.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.progress.is_settled()

@@ -44,12 +44,13 @@ impl StreamProgress {
         })
     }
 
-    /// Whether no response and no ACK is missing, as far as the stream knows.
+    /// Whether no request, no response and no ACK is missing, as far as the stream knows.
     pub(super) fn is_settled(&self) -> bool {
         let settled = self.settlement.map(Settlement::generation);
         !self.noticed
             && settled.is_some()
             && settled == self.generation
+            && self.answers.expected_request.is_none()
             && !self.types.iter().any(TypeStatus::is_pending)
     }
 
@@ -65,6 +66,11 @@ impl StreamProgress {
 
     pub(super) fn noticed(&mut self) {
         self.noticed = true;
+        self.note_settled();
+    }
+
+    pub(super) fn answered(&mut self, answers: Answers) {
+        self.answers = answers;
         self.note_settled();
     }
 

@@ -387,6 +387,13 @@ impl Stream {
         };
         nacked.dedup();
         nacked.retain(|url| self.steered.contains(url));
+        // The session reports a NACK before the requests that it expects. One of endpoints or secrets must not pass for an ACK.
+        let expects_request = turn
+            .record
+            .is_some_and(|record| record.expected_request.is_some());
+        if nacked.is_empty() && expects_request {
+            return None;
+        }
         Some(nacked)
     }
 

@@ -54,7 +54,7 @@ impl Backlog {
         for backlog in &mut self.types {
             backlog.turn_ended(generation, turn, new_delays_since);
         }
-        if turn.record.is_some() && !turn.may_request_clusters {
+        if turn.record.is_some() {
             self.recorded = Some(generation);
             self.awaits_record = false;
         }

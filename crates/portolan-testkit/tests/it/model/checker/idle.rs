@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan_engine::Variant;
 
 use super::type_state::{ClientState, Required, TypeState};
-use super::{Checker, UNREAD, Unacked};
+use super::{Checker, NEXT_TYPE, UNREAD, Unacked};
 use crate::model::content::{Contents, KINDS, Missing, TYPES, is_referenced, of_type};
 
 impl Checker {
@@ -92,7 +92,9 @@ impl Checker {
             complete = false;
         }
         self.publications.clear();
-        self.check_settled(complete, generation, contents)
+        let opened = *self.opened.get_or_insert(now);
+        let may_request_more = self.rules.aggregated && self.read == 0 && now < opened + NEXT_TYPE;
+        self.check_settled(complete && !may_request_more, generation, contents)
     }
 
     /// Suspects wait for changes of types before them, and in SotW until the client has answered earlier responses.

@@ -27,6 +27,9 @@ pub(crate) type Versions = BTreeMap<(usize, String), Vec<(usize, Content)>>;
 /// How long a change waits for a client that does not answer.
 const UNREAD: Duration = Duration::from_secs(5);
 
+/// How long a client that has answered nothing may take for its next first request.
+const NEXT_TYPE: Duration = Duration::from_secs(1);
+
 /// The factor by which this delay is shorter after a timeout.
 const AFTER_TIMEOUT: u32 = 5;
 
@@ -56,6 +59,8 @@ pub(crate) struct Checker {
     /// Whether the session reports the current NACK as stale, because it is about an earlier response than the newest.
     stale_nack: Option<bool>,
     settled: Option<(u64, bool)>,
+    /// When the session was first idle after the last first request of a type.
+    opened: Option<Duration>,
 }
 
 /// The previous response.
@@ -148,6 +153,7 @@ impl Checker {
             publications: Vec::new(),
             stale_nack: None,
             settled: None,
+            opened: None,
         }
     }
 

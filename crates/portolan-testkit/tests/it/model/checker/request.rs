@@ -20,6 +20,9 @@ impl Checker {
         let mut events = Vec::new();
         self.stale_nack = stale_nack.filter(|_| !self.rules.unsplit);
         let before = self.types[request.at].subscription.clone();
+        if !before.requested {
+            self.opened = None;
+        }
         match self.rules.variant {
             Variant::Sotw => self.sotw(request, &before, versions, &mut events),
             _ => self.delta(request, &before, &mut events),

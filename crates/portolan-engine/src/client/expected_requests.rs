@@ -1,0 +1,23 @@
+//! The requests that a client has yet to send. Until they have arrived, its ACKs do not cover the publication.
+//!
+//! Each expectation ends with the request, with proof that it will not come, or after a time limit. No response depends on one.
+
+use core::time::Duration;
+
+use super::first_requests::FirstRequests;
+use super::name_requests::NameRequests;
+
+#[derive(Debug, Default)]
+pub(crate) struct ExpectedRequests {
+    pub(crate) first: FirstRequests,
+    pub(crate) names: NameRequests,
+    /// The earliest end of a time limit, as of the last turn.
+    pub(crate) deadline: Option<Duration>,
+}
+
+impl ExpectedRequests {
+    /// Returns whether a time limit has passed, so that another turn may settle the stream.
+    pub(crate) fn expire(&mut self, now: Duration) -> bool {
+        self.deadline.take_if(|deadline| *deadline <= now).is_some()
+    }
+}

@@ -1,0 +1,185 @@
+//! Decides which names a gRPC client has yet to request. It ACKs a response first, and then requests the names in it.
+//!
+//! Say the route configuration `r` gains a route to the cluster `b`:
+//!
+//! | event | expected afterwards |
+//! |---|---|
+//! | `r` is sent, and then ACKed | the cluster `b` |
+//! | `b` is requested, sent and ACKed | the endpoints of `b` |
+//! | the endpoints are requested | |
+//!
+//! The client never requests `b` if the route belongs to another virtual host. That costs the time limit once, because only
+//! the references that are new in a resource count.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
+use portolan_core::{Name, Reference, References, ResourceSet, Selection, TypeUrl};
+
+use super::type_state::TypeState;
+use crate::Nonce;
+
+/// The time from the answer to a response to the request for its last name.
+const TIME_LIMIT: Duration = Duration::from_secs(1);
+
+/// Most responses that are remembered. A client reads responses in order, so the oldest one matters least.
+const MAX_RESPONSES: usize = 16;
+
+/// The types that gRPC requests by reference. A resource of each can refer to the next ones.
+const CHAIN: [TypeUrl; 3] = [ROUTE, CLUSTER, ENDPOINT];
+
+/// The responses after which the client may request further names. It allocates nothing while there are none.
+#[derive(Debug, Default)]
+pub(crate) struct NameRequests(Vec<Referrers>);
+
+/// The new and changed resources of one response. They are shared with other streams, unlike a list of their names.
+#[derive(Debug)]
+struct Referrers {
+    type_url: TypeUrl,
+    resources: Selection,
+    /// The versions whose references the client has followed already, if they are known.
+    previous: Option<ResourceSet>,
+    stage: Stage,
+    /// The first name that the client has not requested. Until it does, the others need no search.
+    awaited: Option<(TypeUrl, Name)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The turn has not ended, so further parts of a split response can follow.
+    Sending,
+    /// The nonce is that of the last part.
+    Sent(Option<Nonce>),
+    Answered {
+        until: Duration,
+    },
+}
+
+impl NameRequests {
+    /// Notes the new and changed resources of a response. Call this before they count as delivered.
+    pub(crate) fn note_response(&mut self, state: &TypeState, fresh: &Selection) {
+        if fresh.is_empty() || *state.url() == ENDPOINT {
+            return;
+        }
+        // The base also has the resources that the client has only just subscribed to.
+        let has_base = state.delivered.exceptions().next().is_none();
+        let previous = state.delivered.base().filter(|_| has_base);
+        if self.0.len() == MAX_RESPONSES {
+            self.0.remove(0);
+        }
+        self.0.reserve_exact(1);
+        self.0.push(Referrers {
+            type_url: state.url().clone(),
+            resources: fresh.clone(),
+            previous: previous.cloned(),
+            stage: Stage::Sending,
+            awaited: None,
+        });
+    }
+
+    /// Adds the types of the expected names to `expected`, and the types that their resources can refer to. Returns the earliest
+    /// end of a time limit.
+    pub(crate) fn review(
+        &mut self,
+        types: &[TypeState],
+        reader: &dyn References,
+        now: Duration,
+        expected: &mut Vec<TypeUrl>,
+    ) -> Option<Duration> {
+        self.0
+            .retain_mut(|referrers| referrers.review(types, reader, now));
+        self.0.shrink_to_fit();
+        for (awaited, _) in self.0.iter().filter_map(|entry| entry.awaited.as_ref()) {
+            for url in CHAIN.into_iter().skip_while(|url| url != awaited) {
+                if !expected.contains(&url) {
+                    expected.push(url);
+                }
+            }
+        }
+        self.0.iter().filter_map(Referrers::deadline).min()
+    }
+}
+
+impl Referrers {
+    /// Returns whether a request can still follow.
+    fn review(&mut self, types: &[TypeState], reader: &dyn References, now: Duration) -> bool {
+        let Some(state) = types.iter().find(|state| *state.url() == self.type_url) else {
+            return false;
+        };
+        let stage_before = self.stage;
+        // The client may have NACKed the previous versions, even after this response was sent.
+        let is_previous_void = state.nacked.is_reported && self.previous.take().is_some();
+        if self.stage == Stage::Sending {
+            self.stage = Stage::Sent(state.in_flight.newest());
+        }
+        let oldest_unanswered = state.in_flight.oldest_awaited();
+        if let Stage::Sent(last_part) = self.stage
+            && oldest_unanswered.is_none_or(|oldest| Some(oldest) > last_part)
+        {
+            let until = now.saturating_add(TIME_LIMIT);
+            self.stage = Stage::Answered { until };
+        }
+        if self.deadline().is_some_and(|until| until <= now) {
+            return false;
+        }
+
+        // The answer needs a new search, because the client can unsubscribe from a name before it reads the response.
+        let awaited = self.awaited.as_ref();
+        let has_arrived = awaited.is_some_and(|(url, name)| is_subscribed(types, url, name));
+        if has_arrived || is_previous_void || self.stage != stage_before {
+            self.awaited = self.first_unrequested(state, types, reader);
+        }
+        self.awaited.is_some() || matches!(self.stage, Stage::Sent(_))
+    }
+
+    fn deadline(&self) -> Option<Duration> {
+        match self.stage {
+            Stage::Answered { until } => Some(until),
+            Stage::Sending | Stage::Sent(_) => None,
+        }
+    }
+
+    fn first_unrequested(
+        &self,
+        state: &TypeState,
+        types: &[TypeState],
+        reader: &dyn References,
+    ) -> Option<(TypeUrl, Name)> {
+        for resource in self.resources.iter() {
+            if state.nacked.contains(resource.name()) {
+                continue;
+            }
+            let references = resource.facts(reader).references();
+            let previous = self.previous.as_ref();
+            let previous = previous.and_then(|set| set.get(resource.name()));
+            let previous = previous.map(|previous| previous.facts(reader));
+            // Versions with equal references share a long list.
+            if previous.is_some_and(|facts| core::ptr::eq(facts.references(), references)) {
+                continue;
+            }
+            for reference in references.iter().filter(|to| is_followed(to)) {
+                let (url, name) = (reference.target(), reference.name());
+                if is_subscribed(types, url, name) {
+                    continue;
+                }
+                let is_new = previous
+                    .is_none_or(|facts| !facts.references_named(url, name).any(is_followed));
+                if is_new {
+                    return Some((url.clone(), name.clone()));
+                }
+            }
+        }
+        None
+    }
+}
+
+/// Whether gRPC requests the referenced resource. It ignores mirrors and clusters with the weight 0.
+fn is_followed(reference: &Reference) -> bool {
+    reference.gets_requests() && !reference.is_on_own_stream() && CHAIN.contains(reference.target())
+}
+
+fn is_subscribed(types: &[TypeState], url: &TypeUrl, name: &Name) -> bool {
+    let state = types.iter().find(|state| state.url() == url);
+    state.is_some_and(|state| state.subscription.covers_name(name))
+}
