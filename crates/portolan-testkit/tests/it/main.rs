@@ -14,6 +14,7 @@ mod replay;
 mod resends;
 mod responses;
 mod seeded;
+mod settlements;
 mod source;
 mod subscriptions;
 mod transitions;

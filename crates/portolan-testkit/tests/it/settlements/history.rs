@@ -1,0 +1,273 @@
+//! Seeded histories of publications, reconnects, restarts and stalls.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use portolan_core::{Generation, Node, Settlement};
+use portolan_testkit::{EnvoyClient, EnvoyMux, GrpcClient, Pair};
+use proptest::prelude::*;
+
+use super::oracle::{Findings, Oracle};
+use super::site::{self, Edit, LISTENERS, Site};
+use super::slow_client::{Gaps, Observed, Simulated, SlowClient};
+use crate::seeded;
+use crate::transitions::harness::{DRAIN, secs, setup};
+
+/// For each of the four clients.
+const ALL_HISTORIES: u32 = 5_000;
+/// The same outside the nightly run.
+const FEW_HISTORIES: u32 = 100;
+
+const LATENCY: Duration = Duration::from_millis(1);
+
+#[test]
+fn a_delta_envoy_has_applied_each_acked_publication() {
+    check(Kind::Envoy(EnvoyMux::Delta));
+}
+
+#[test]
+fn a_sotw_envoy_has_applied_each_acked_publication() {
+    check(Kind::Envoy(EnvoyMux::Legacy));
+}
+
+#[test]
+fn an_envoy_with_the_unified_mux_has_applied_each_acked_publication() {
+    check(Kind::Envoy(EnvoyMux::Unified));
+}
+
+#[test]
+fn a_grpc_client_has_applied_each_acked_publication() {
+    check(Kind::Grpc);
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Envoy(EnvoyMux),
+    Grpc,
+}
+
+impl Kind {
+    /// The documented time for which the server expects a request that never comes.
+    fn time_limit(self) -> Duration {
+        match self {
+            Self::Envoy(_) => secs(5),
+            Self::Grpc => secs(1),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct History {
+    gaps: Gaps,
+    /// gRPC only: the order of its first requests.
+    clusters_first: bool,
+    /// The client connects with the first step.
+    steps: Vec<Step>,
+}
+
+impl History {
+    fn may_delete_nacked_listener(&self) -> bool {
+        let edits = || self.steps.iter().flat_map(|step| &step.edits);
+        edits().any(|edit| matches!(edit, Edit::Break(site::Kind::Listener, _)))
+            && edits().any(|edit| matches!(edit, Edit::ToggleListener(_)))
+    }
+}
+
+#[derive(Debug)]
+struct Step {
+    edits: Vec<Edit>,
+    link: Link,
+    /// The time until the next step.
+    pause: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Link {
+    Stable,
+    /// The transport takes one response, and no further one for a second. The server reads requests meanwhile.
+    Stalls,
+    /// The client is disconnected during the publication.
+    Reconnects,
+    /// The stream ends this long after the publication.
+    Cut(Duration),
+    /// Like `Reconnects`, to a server that does not know the previous stream.
+    Restarts,
+}
+
+fn millis(choices: &'static [u64]) -> impl Strategy<Value = Duration> + Clone {
+    prop::sample::select(choices).prop_map(Duration::from_millis)
+}
+
+/// The gaps between requests stay below the time limits, because a slower client is a documented limit.
+fn histories(kind: Kind) -> impl Strategy<Value = History> {
+    let opening = match kind {
+        Kind::Envoy(_) => millis(&[0, 5, 300, 2_000]),
+        Kind::Grpc => millis(&[0, 5, 300, 900]),
+    };
+    let link = prop_oneof![
+        4 => Just(Link::Stable),
+        2 => Just(Link::Stalls),
+        2 => Just(Link::Reconnects),
+        2 => millis(&[0, 1, 2, 100, 3_000]).prop_map(Link::Cut),
+        1 => Just(Link::Restarts),
+    ];
+    let edits = prop::collection::vec(Edit::strategy(), 0..3).prop_map(|edits| edits.concat());
+    let step = (edits, link, millis(&[1, 50, 1_500, 7_000, 40_000]))
+        .prop_map(|(edits, link, pause)| Step { edits, link, pause });
+    let steps = prop::collection::vec(step, 2..7);
+    (opening, millis(&[0, 5, 200]), any::<bool>(), steps).prop_map(
+        |(opening, later, clusters_first, steps)| History {
+            gaps: Gaps { opening, later },
+            clusters_first,
+            steps,
+        },
+    )
+}
+
+/// The range in `PORTOLAN_SEEDS`, such as `7..8`, or else the first seeds.
+fn seeds() -> Range<u32> {
+    if let Ok(seeds) = std::env::var("PORTOLAN_SEEDS") {
+        let (first, end) = seeds.split_once("..").unwrap();
+        return first.parse().unwrap()..end.parse().unwrap();
+    }
+    if portolan_cases::is_full_run() {
+        return 0..ALL_HISTORIES;
+    }
+    0..FEW_HISTORIES
+}
+
+fn check(kind: Kind) {
+    let count = seeds().len();
+    let histories = histories(kind);
+    let mut settlements = 0;
+    let mut failures = Vec::new();
+    for seed in seeds() {
+        let history = seeded::value(&histories, seed);
+        let mut run = Run::new(kind, &history);
+        let last = run.play(&history);
+        let findings = run.oracle.take_findings();
+        settlements += findings.settlements;
+        if let Some(fault) = fault(kind, &history, &findings, last) {
+            println!("{kind:?}, seed {seed}: {fault}");
+            let events = run.pair.take_events();
+            let last_events = &events[events.len().saturating_sub(20)..];
+            let transcript = format!("{}{last_events:?}", run.pair.transcript());
+            failures.push(format!("seed {seed}: {fault}\n{history:?}\n{transcript}"));
+        }
+    }
+    failures.sort_by_key(String::len);
+    assert!(
+        failures.is_empty(),
+        "{} of {count} histories fail. The shortest ones:\n{}",
+        failures.len(),
+        failures[..failures.len().min(5)].join("\n")
+    );
+    println!("{kind:?}: {settlements} true settlements in {count} histories");
+}
+
+/// `last` is the publication on which the stream must settle in the end.
+fn fault(kind: Kind, history: &History, findings: &Findings, last: Generation) -> Option<String> {
+    if let Some(false_ack) = findings.false_acks.first() {
+        return Some(false_ack.clone());
+    }
+    if findings.longest_silence > kind.time_limit() + LATENCY {
+        return Some(format!("answered after {:?}", findings.longest_silence));
+    }
+    if findings.last_answered != Some(last) {
+        return Some(format!("has last answered {:?}", findings.last_answered));
+    }
+    // A known limit: gRPC may keep a deleted listener, so after its NACK, the removal of its routes is delayed without an end.
+    if matches!(kind, Kind::Grpc) && history.may_delete_nacked_listener() {
+        return None;
+    }
+    // The simulated unified mux NACKs valid secrets when a draining listener's secret is deleted, and not in Envoy's words.
+    let may_reject = matches!(kind, Kind::Envoy(EnvoyMux::Unified));
+    let is_final = |settlement: Settlement| {
+        settlement.generation() == last && (may_reject || !settlement.is_rejecting())
+    };
+    if !findings.last_settlement.is_some_and(is_final) {
+        return Some(format!("ends with {:?}", findings.last_settlement));
+    }
+    None
+}
+
+struct Run {
+    site: Site,
+    client: Arc<Mutex<Observed>>,
+    oracle: Oracle,
+    pair: Pair<SlowClient>,
+}
+
+impl Run {
+    fn new(kind: Kind, history: &History) -> Self {
+        let (simulated, user_agent) = match kind {
+            Kind::Envoy(mux) => {
+                let envoy = EnvoyClient::new(mux)
+                    .with_drain_time(DRAIN)
+                    .with_named_errors(true);
+                (Simulated::Envoy(envoy.into()), "envoy")
+            }
+            Kind::Grpc => {
+                let targets = (0..LISTENERS).map(|number| format!("l{number}"));
+                let grpc = GrpcClient::new(targets).with_clusters_first(history.clusters_first);
+                (Simulated::Grpc(grpc.into()), "gRPC Go")
+            }
+        };
+        let observed = Arc::new(Mutex::new(Observed {
+            simulated,
+            now: Duration::ZERO,
+            last_activity: Duration::ZERO,
+        }));
+        let oracle = Oracle::new(&observed);
+        let node = Node::new("client").with_user_agent(user_agent, "1.40.0");
+        let setup = setup().with_node(node).with_latency(LATENCY);
+        Self {
+            site: Site::new(matches!(kind, Kind::Envoy(_))),
+            pair: Pair::open(SlowClient::new(&observed, history.gaps), &oracle, setup),
+            client: observed,
+            oracle,
+        }
+    }
+
+    /// Plays the steps, and then repairs the site. Returns that last publication.
+    fn play(&mut self, history: &History) -> Generation {
+        for step in &history.steps {
+            for edit in &step.edits {
+                self.site.apply(*edit);
+            }
+            self.pair.note(format!("{:?} {:?}", step.edits, step.link));
+            self.oracle.publish(self.pair.now(), self.site.snapshot());
+            self.disturb(step.link);
+            self.pair.advance(step.pause);
+        }
+        self.site.repair();
+        self.pair.note("repair");
+        let last = self.oracle.publish(self.pair.now(), self.site.snapshot());
+        self.pair.advance(DRAIN * 2 + secs(120));
+        last
+    }
+
+    fn disturb(&mut self, link: Link) {
+        let pair = &mut self.pair;
+        if let Link::Cut(after) = link {
+            pair.advance(after);
+        }
+        // A known limit: the requests of such an Envoy look like those of one that gets its clusters from elsewhere.
+        let is_starting = self.client.lock().unwrap().simulated.is_starting();
+        match link {
+            Link::Stable => {}
+            Link::Stalls => {
+                pair.set_window(1);
+                pair.advance(Duration::ZERO);
+                pair.set_window(0);
+                pair.advance(secs(1));
+                pair.set_window(usize::MAX);
+                self.client.lock().unwrap().last_activity = pair.now();
+            }
+            Link::Reconnects | Link::Cut(_) | Link::Restarts if is_starting => {}
+            Link::Reconnects | Link::Cut(_) => pair.connect(),
+            Link::Restarts => pair.connect_to(&self.oracle),
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! A source that reads the client's resources whenever the session reports that the client has ACKed a publication.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+use std::time::Duration;
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
+use portolan_core::{
+    Announced, Generation, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, Source,
+    StreamError, TurnEnd, TypeUrl, View,
+};
+use portolan_testkit::TestSource;
+
+use super::slow_client::Observed;
+
+#[derive(Clone, Debug)]
+pub(super) struct Oracle {
+    source: TestSource,
+    client: Arc<Mutex<Observed>>,
+    findings: Arc<Mutex<Findings>>,
+    published: Arc<Mutex<BTreeMap<Generation, Snapshot>>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The number of settlements without a NACK.
+    pub(super) settlements: usize,
+    pub(super) false_acks: Vec<String>,
+    /// The longest silence on the stream before the session reported an answer to a publication.
+    pub(super) longest_silence: Duration,
+    /// The last publication that the client has answered, apart from delayed removals.
+    pub(super) last_answered: Option<Generation>,
+    pub(super) last_settlement: Option<Settlement>,
+}
+
+impl Oracle {
+    pub(super) fn new(client: &Arc<Mutex<Observed>>) -> Self {
+        Self {
+            source: TestSource::new(),
+            client: Arc::clone(client),
+            findings: Arc::default(),
+            published: Arc::default(),
+        }
+    }
+
+    pub(super) fn publish(&self, now: Duration, snapshot: Snapshot) -> Generation {
+        let mut client = self.client.lock().unwrap();
+        client.now = now;
+        client.last_activity = now;
+        let generation = self.source.publish(snapshot.clone());
+        self.published.lock().unwrap().insert(generation, snapshot);
+        generation
+    }
+
+    pub(super) fn take_findings(&self) -> Findings {
+        std::mem::take(&mut self.findings.lock().unwrap())
+    }
+
+    /// The client uses each published resource of these types, so it must serve with exactly that version.
+    fn compare(&self, report: &str, published: &Snapshot) {
+        let client = self.client.lock().unwrap();
+        for url in [CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET] {
+            let applied = client.simulated.applied(&url);
+            for resource in published.set(&url).unwrap().iter() {
+                let found = applied.get(resource.name());
+                if found.is_none_or(|found| resource.body() != found.as_bytes()) {
+                    self.findings.lock().unwrap().false_acks.push(format!(
+                        "{report} at {:?}, but the {} {} is {found:?} instead of {:?}",
+                        client.now,
+                        url.message_name(),
+                        resource.name(),
+                        resource.body(),
+                    ));
+                    return;
+                }
+            }
+        }
+    }
+}
+
+impl Source for Oracle {
+    fn open(
+        &self,
+        node: &Arc<Node>,
+        peer: &Peer,
+        waker: Waker,
+    ) -> Result<Box<dyn View>, StreamError> {
+        Ok(Box::new(JudgedView {
+            view: self.source.open(node, peer, waker)?,
+            oracle: self.clone(),
+            answered: Mutex::default(),
+        }))
+    }
+
+    fn announce(&self, budget: usize) -> Announced {
+        self.source.announce(budget)
+    }
+
+    fn register_announcer(&self, waker: Waker) {
+        self.source.register_announcer(waker);
+    }
+}
+
+#[derive(Debug)]
+struct JudgedView {
+    view: Box<dyn View>,
+    oracle: Oracle,
+    /// The last publication that the session has reported as answered.
+    answered: Mutex<Option<Generation>>,
+}
+
+impl View for JudgedView {
+    fn load(&self) -> Option<Publication> {
+        self.view.load()
+    }
+
+    fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
+        self.view.history(type_url)
+    }
+
+    /// The status and `wait` read this report.
+    fn settled(&mut self, settlement: Settlement) {
+        self.oracle.findings.lock().unwrap().last_settlement = Some(settlement);
+        if !settlement.is_rejecting() {
+            self.oracle.findings.lock().unwrap().settlements += 1;
+            let published = self.oracle.published.lock().unwrap();
+            self.oracle
+                .compare("settled", &published[&settlement.generation()]);
+        }
+    }
+
+    /// Rollouts, commands and the history read this one, which does not wait for delayed removals.
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        let Some(record) = turn.record else {
+            return;
+        };
+        if matches!(turn.nacked, Some([])) && record.delayed_updates.is_empty() {
+            self.oracle.compare("ACKed", turn.loaded);
+        }
+        let mut answered = self.answered.lock().unwrap();
+        if record.is_answered && answered.replace(record.generation) != Some(record.generation) {
+            let client = self.oracle.client.lock().unwrap();
+            let silence = client.now.saturating_sub(client.last_activity);
+            let mut findings = self.oracle.findings.lock().unwrap();
+            findings.longest_silence = silence.max(findings.longest_silence);
+            findings.last_answered = Some(record.generation);
+        }
+    }
+}
