@@ -163,6 +163,47 @@ async fn a_node_that_resumes_listeners_and_requests_no_clusters_has_not_acked() 
     assert_eq!(bed.json("/api/v1/progress").await["acked"], 1);
 }
 
+async fn connect_as(bed: &Bed, user_agent: &str) -> Delta {
+    let mut node = build::node("n", "edge");
+    user_agent.clone_into(&mut node.user_agent_name);
+    let opened = Delta::open_as(bed.xds.ads(), node, &[]).await;
+    opened.unwrap().reading_ahead()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_starting_envoy_is_behind_until_its_request_for_listeners_is_overdue() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    let mut client = connect_as(&bed, "envoy").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    ack_all(&mut client).await;
+    let node = bed.json("/api/v1/nodes/n").await;
+    assert_eq!(node["reason"], "has not requested listeners", "{node}");
+    assert_eq!(bed.json("/api/v1/progress").await["acked"], 0);
+
+    sleep(Duration::from_secs(4)).await;
+    assert_eq!(bed.json("/api/v1/nodes/n").await["state"], "latest");
+    assert_eq!(bed.json("/api/v1/progress").await["acked"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grpc_client_is_behind_until_it_requests_a_new_cluster() {
+    let bed = Bed::new();
+    bed.publish("edge", proxy_to("blue"));
+    let mut client = connect_as(&bed, "gRPC Go").await;
+    client.subscribe(&LISTENER, &["db"]);
+    client.subscribe(&CLUSTER, &["blue"]);
+    ack_all(&mut client).await;
+    bed.publish("edge", proxy_to("green"));
+    client.accept().await.unwrap();
+    sleep(Duration::from_millis(1)).await;
+    let node = bed.json("/api/v1/nodes/n").await;
+    assert_eq!(
+        node["reason"], "has not requested the new clusters",
+        "{node}"
+    );
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_new_filter_chain_has_no_note() {
     let bed = Bed::new();

@@ -15,6 +15,8 @@ mod grpc_only;
 mod handles;
 #[cfg(feature = "store")]
 mod last_good;
+#[cfg(feature = "steering")]
+mod late_requests;
 mod lifetime;
 mod released;
 #[cfg(feature = "steering")]
