@@ -39,6 +39,7 @@ impl Client {
             self.note_corrections(at, nonce);
         }
         let state = &mut self.types[at];
+        self.expected_requests.first.note_answer(state.url());
         let mut answered = None;
         if let Some(nonce) = nonce {
             if state.confirmation_answered(nonce, error.as_ref()) {
