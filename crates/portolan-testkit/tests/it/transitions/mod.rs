@@ -11,6 +11,7 @@ mod grpc_model;
 pub(crate) mod harness;
 mod hidden_nacks;
 mod idle_clusters;
+mod inputs;
 mod judge;
 mod known_versions;
 mod model;

@@ -1,0 +1,240 @@
+//! Secrets, runtime layers and endpoints change while a unit waits for a slow cluster.
+//!
+//! The judge sends probes through the resources that a simulated Envoy has applied. A result is *wrong* if no publication so far
+//! gives it.
+//!
+//! | finding | meaning |
+//! |---|---|
+//! | `lost` | a move beside routine changes gives a probe a wrong result, such as a 503 |
+
+mod encoding;
+mod run;
+mod site;
+
+use std::time::Duration;
+
+use portolan_engine::Transitions;
+use portolan_testkit::EnvoyMux;
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::{Index, select, subsequence};
+
+use self::run::{History, Link, Run, Step, TICK};
+use self::site::Edit::{
+    self, AddService, FlipFlag, Input, Move, Renew, RollPods, ToggleVendor, User,
+};
+use self::site::{Health, PROBES, Restriction, Routes, Secrets, Topic};
+use super::harness::{histories, times};
+use crate::record::{self, Behaviour};
+
+const ROUTINE: [Edit; 4] = [Renew, FlipFlag, RollPods, ToggleVendor];
+
+const TOPICS: [Topic; 8] = [
+    Topic::Bundle(Restriction::Socket),
+    Topic::Bundle(Restriction::Filter),
+    Topic::Bundle(Restriction::Route),
+    Topic::Certificate,
+    Topic::Flag,
+    Topic::HostName,
+    Topic::Subset(Health::Unhealthy),
+    Topic::Subset(Health::Draining),
+];
+
+/// The first step brings a slow cluster by one of these edits. All steps have routine edits, and end before the cluster is active.
+fn routine_histories(slow: Vec<Edit>, links: Vec<Link>) -> impl Strategy<Value = History> {
+    let edits = subsequence(ROUTINE.to_vec(), 0..=2);
+    let step = (select(links), edits, select(vec![1, 3, 6, 10]));
+    let step = step.prop_map(|(link, edits, ticks)| Step { link, edits, ticks });
+    let parts = (
+        select(EnvoyMux::ALL.to_vec()),
+        select(vec![Routes::Rds, Routes::Inline]),
+        select(vec![Secrets::OnAds, Secrets::OnAds, Secrets::OnOwnStream]),
+        select(TOPICS.to_vec()),
+        select(slow),
+        vec(step, 1..4),
+    );
+    parts.prop_map(|(mux, routes, secrets, topic, slow, mut steps)| {
+        steps[0].edits.push(slow);
+        History {
+            mux,
+            routes,
+            secrets,
+            topic,
+            steps,
+        }
+    })
+}
+
+fn all_links() -> Vec<Link> {
+    [
+        vec![Link::Connected; 4],
+        vec![Link::Reconnect, Link::Reconnect, Link::Restart],
+    ]
+    .concat()
+}
+
+/// One step also changes the user of the topic, and the same or a later one changes its input.
+fn mixed_histories() -> impl Strategy<Value = History> {
+    let routine = routine_histories(vec![Move, AddService], all_links());
+    (routine, any::<[Index; 2]>()).prop_map(|(mut history, positions)| {
+        let mut positions = positions.map(|position| position.index(history.steps.len()));
+        positions.sort_unstable();
+        history.steps[positions[0]].edits.push(User);
+        history.steps[positions[1]].edits.push(Input);
+        history
+    })
+}
+
+fn play_safely(history: &History) -> Run {
+    Run::play(history, Transitions::Safe(times()))
+}
+
+/// The tick and the probe of each wrong result.
+fn wrong_results(run: &Run) -> Vec<(usize, usize)> {
+    let mut wrong = Vec::new();
+    for (tick, (outcomes, publications)) in run.samples.iter().enumerate() {
+        for (probe, outcome) in outcomes.iter().enumerate() {
+            let published = &run.published[..*publications];
+            if published.iter().all(|valid| valid[probe] != *outcome) {
+                wrong.push((tick, probe));
+            }
+        }
+    }
+    wrong
+}
+
+/// Fails if the results last longer than `allowed`.
+fn limit(
+    kind: &str,
+    run: &Run,
+    results: &[(usize, usize)],
+    allowed: Duration,
+) -> Result<(), String> {
+    let time = TICK * results.len() as u32;
+    match results.first() {
+        Some(&(tick, probe)) if time > allowed => Err(format!(
+            "{kind}: {:?} has the result {:?} from tick {tick}, for {time:?}; stepped aside: {:?}\n{}",
+            PROBES[probe],
+            run.samples[tick].0[probe],
+            run.steps_aside,
+            run.pair.transcript()
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn judge_routine(history: &History) -> Result<(), String> {
+    let safe = play_safely(history);
+    limit("lost", &safe, &wrong_results(&safe), Duration::ZERO)
+}
+
+proptest! {
+    #![proptest_config(histories(256))]
+
+    #[test]
+    fn a_move_beside_routine_changes_loses_no_request(
+        history in routine_histories(vec![Move], vec![Link::Connected, Link::Connected, Link::Reconnect]),
+    ) {
+        judge_routine(&history).map_err(TestCaseError::fail)?;
+    }
+}
+
+/// A history with a second between its steps.
+fn history(topic: Topic, steps: &[(Link, &[Edit])]) -> History {
+    let steps = steps.iter().map(|(link, edits)| Step {
+        link: *link,
+        edits: edits.to_vec(),
+        ticks: 4,
+    });
+    History {
+        mux: EnvoyMux::Delta,
+        routes: Routes::Rds,
+        secrets: Secrets::OnAds,
+        topic,
+        steps: steps.collect(),
+    }
+}
+
+/// The same history in delta and SotW, with secrets on either stream.
+fn variants(history: &History) -> Vec<History> {
+    let mut all = Vec::new();
+    for mux in [EnvoyMux::Delta, EnvoyMux::Legacy] {
+        for secrets in [Secrets::OnAds, Secrets::OnOwnStream] {
+            all.push(History {
+                mux,
+                secrets,
+                ..history.clone()
+            });
+        }
+    }
+    all
+}
+
+#[track_caller]
+fn expect_no_finding<T>(history: &History, verdict: Result<T, String>) -> T {
+    verdict.unwrap_or_else(|finding| panic!("{history:?}\n{finding}"))
+}
+
+#[test]
+fn a_user_keeps_its_wait_across_a_reconnect_if_its_input_is_unchanged() {
+    for topic in [
+        Topic::Bundle(Restriction::Socket),
+        Topic::Certificate,
+        Topic::Flag,
+    ] {
+        let steps: [(_, &[_]); 2] = [(Link::Connected, &[Move, User]), (Link::Reconnect, &[])];
+        for history in variants(&history(topic, &steps)) {
+            expect_no_finding(&history, judge_routine(&history));
+        }
+    }
+}
+
+#[test]
+fn a_renewal_and_a_flag_after_a_restart_do_not_end_a_wait() {
+    for routes in [Routes::Rds, Routes::Inline] {
+        let steps: [(_, &[_]); 3] = [
+            (Link::Connected, &[Move]),
+            (Link::Restart, &[]),
+            (Link::Connected, &[Renew, FlipFlag, RollPods]),
+        ];
+        let history = History {
+            routes,
+            ..history(Topic::Flag, &steps)
+        };
+        expect_no_finding(&history, judge_routine(&history));
+    }
+}
+
+fn measure(history: &History) -> Behaviour {
+    let run = play_safely(history);
+    let mut outdated = 0;
+    for (outcomes, publications) in &run.samples {
+        let newest = &run.published[publications - 1];
+        outdated += outcomes
+            .iter()
+            .zip(newest)
+            .filter(|(seen, wanted)| seen != wanted)
+            .count();
+    }
+    Behaviour {
+        conversation: format!(
+            "{}steps aside: {:?}\n",
+            run.pair.transcript(),
+            run.steps_aside
+        ),
+        failed: TICK * wrong_results(&run).len() as u32,
+        outdated: TICK * outdated as u32,
+    }
+}
+
+/// A wrong result counts as a failure, even if it is an admitted request.
+#[test]
+fn the_record_of_mixed_inputs_is_unchanged() {
+    record::compare("mixed_inputs", 96, &mixed_histories(), measure);
+}
+
+#[test]
+fn the_record_of_routine_inputs_is_unchanged() {
+    let histories = routine_histories(vec![Move, Move, AddService], all_links());
+    record::compare("routine_inputs", 96, &histories, measure);
+}
