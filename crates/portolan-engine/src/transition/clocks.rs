@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use portolan_core::{Name, TypeUrl};
+use portolan_core::{Name, Snapshot, TypeUrl};
 
 use super::cluster_stream::ClusterStream;
 use super::known_clusters::AnsweredClusters;
@@ -86,6 +86,16 @@ impl PreviousStream {
             Some(clocks) => clocks.waits.clone(),
             None => Waits::default(),
         }
+    }
+
+    /// See [`Waits::are_under`].
+    pub(super) fn waited_under(
+        &self,
+        snapshot: &Snapshot,
+        matters: impl Fn(&TypeUrl) -> bool,
+    ) -> bool {
+        let clocks = self.0.as_ref();
+        clocks.is_some_and(|clocks| clocks.waits.are_under(snapshot, matters))
     }
 
     pub(super) fn has_stepped_aside(&self) -> bool {

@@ -14,7 +14,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use portolan_core::{Name, Resource, TypeUrl, Version};
+use portolan_core::{Name, Resource, Snapshot, TypeUrl, Version};
 
 use super::client_state::Status;
 use super::context::Context;
@@ -62,6 +62,23 @@ impl Waits {
         let keys = self.members.keys();
         keys.filter(move |(type_url, _)| type_url == url)
             .map(|(_, name)| name)
+    }
+
+    /// Whether units wait, and their plan saw the same sets as `snapshot` has of each type that `matters`.
+    pub(super) fn are_under(
+        &self,
+        snapshot: &Snapshot,
+        matters: impl Fn(&TypeUrl) -> bool,
+    ) -> bool {
+        let planned = self
+            .set_versions
+            .iter()
+            .map(|(url, version)| (url, version));
+        let published = snapshot.sets().map(|(url, set)| (url, set.version()));
+        !self.is_empty()
+            && planned
+                .filter(|(url, _)| matters(url))
+                .eq(published.filter(|(url, _)| matters(url)))
     }
 
     /// The approximate size in memory, in bytes.

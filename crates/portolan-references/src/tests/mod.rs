@@ -3,6 +3,8 @@
 
 mod cluster;
 mod filters;
+mod health;
+mod inputs;
 mod limits;
 mod listener;
 mod moves;

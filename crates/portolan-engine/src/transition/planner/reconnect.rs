@@ -233,6 +233,7 @@ impl Planner {
     /// Forgets the transition of the previous stream. The stream of clusters remains, because it depends only on the bootstrap.
     pub(crate) fn forget_previous_stream(&mut self) {
         self.previous_stream.forget();
+        self.resume.inputs.distrust_previous_stream();
         self.resume.set_permitted_routes(None);
     }
 

@@ -103,6 +103,32 @@ fn a_repair_does_not_wait_if_the_cluster_of_the_previous_version_was_replaced() 
     }
 }
 
+/// The secret arrives with the NACKed listener, so the publication with the repair does not change it.
+#[test]
+fn a_repair_does_not_wait_if_a_secret_of_the_previous_version_changed() {
+    let listener = |cluster| {
+        fixture::tcp_listener("l")
+            .uses_secret("site")
+            .routes_to(cluster)
+    };
+    for kind in EnvoyMux::ALL {
+        for (secret, waits) in [("site", false), ("unused", true)] {
+            let first = [
+                fixture::static_cluster("a"),
+                fixture::secret("site"),
+                listener("a"),
+            ];
+            let (source, mut pair) = serving(kind, first);
+            source.put([listener("a").bad(), fixture::secret(secret).revision(2)]);
+            pair.advance(secs(1));
+            source.put([fixture::cluster("late"), listener("late")]);
+            pair.advance(secs(1));
+            let has_old_listener = pair.client.envoy.listeners()["l"].contains("to=a");
+            assert_eq!(has_old_listener, waits, "{}", pair.transcript());
+        }
+    }
+}
+
 /// On a shared listener, some other service replaces its pods at almost any time.
 #[test]
 fn a_repair_waits_although_another_service_of_the_listener_replaced_its_pods() {

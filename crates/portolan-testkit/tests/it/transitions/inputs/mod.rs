@@ -5,7 +5,9 @@
 //!
 //! | finding | meaning |
 //! |---|---|
+//! | `invented` | a probe has a wrong result that it does not have with ordered transitions |
 //! | `lost` | a move beside routine changes gives a probe a wrong result, such as a 503 |
+//! | `unconverged` | the probes do not end with the results of the last publication |
 
 mod encoding;
 mod run;
@@ -24,7 +26,7 @@ use self::site::Edit::{
     self, AddService, FlipFlag, Input, Move, Renew, RollPods, ToggleVendor, User,
 };
 use self::site::{Health, PROBES, Restriction, Routes, Secrets, Topic};
-use super::harness::{histories, times};
+use super::harness::{histories, secs, times};
 use crate::record::{self, Behaviour};
 
 const ROUTINE: [Edit; 4] = [Renew, FlipFlag, RollPods, ToggleVendor];
@@ -123,6 +125,44 @@ fn limit(
     }
 }
 
+fn judge_mix(history: &History) -> Result<Run, String> {
+    let safe = play_safely(history);
+    if safe.samples.last().map(|(outcomes, _)| outcomes) != safe.published.last() {
+        return Err(format!("unconverged:\n{}", safe.pair.transcript()));
+    }
+    if is_hidden_by_restart(history) {
+        return Ok(safe);
+    }
+    let ordered = Run::play(history, Transitions::Ordered);
+    let mut invented = wrong_results(&safe);
+    invented.retain(|&(tick, probe)| safe.samples[tick].0[probe] != ordered.samples[tick].0[probe]);
+    let mut allowed = Duration::ZERO;
+    if matches!(history.topic, Topic::Subset(_)) {
+        // The short wait.
+        allowed += secs(2);
+    }
+    limit("invented", &safe, &invented, allowed)?;
+    Ok(safe)
+}
+
+/// A restarted server does not know the old version of a unit. `docs/internals/design/reconnects.md` lists these limitations.
+fn is_hidden_by_restart(history: &History) -> bool {
+    let steps = &history.steps;
+    let Some(restart) = steps.iter().position(|step| step.link == Link::Restart) else {
+        return false;
+    };
+    let Some(input) = steps.iter().position(|step| step.edits.contains(&Input)) else {
+        return false;
+    };
+    match history.topic {
+        Topic::Bundle(_) => false,
+        Topic::Certificate if history.secrets == Secrets::OnOwnStream => restart <= input,
+        Topic::Certificate | Topic::Flag => restart < input,
+        Topic::HostName => restart <= input,
+        Topic::Subset(_) => true,
+    }
+}
+
 fn judge_routine(history: &History) -> Result<(), String> {
     let safe = play_safely(history);
     limit("lost", &safe, &wrong_results(&safe), Duration::ZERO)
@@ -130,6 +170,11 @@ fn judge_routine(history: &History) -> Result<(), String> {
 
 proptest! {
     #![proptest_config(histories(256))]
+
+    #[test]
+    fn a_wait_prolongs_no_mix_of_an_old_user_and_a_new_input(history in mixed_histories()) {
+        judge_mix(&history).map_err(TestCaseError::fail)?;
+    }
 
     #[test]
     fn a_move_beside_routine_changes_loses_no_request(
@@ -176,6 +221,62 @@ fn expect_no_finding<T>(history: &History, verdict: Result<T, String>) -> T {
 }
 
 #[test]
+fn the_event_names_the_input_that_ended_a_wait() {
+    for topic in TOPICS {
+        let (reason, cause) = match topic {
+            Topic::Bundle(_) => ("input_changed", "clients"),
+            Topic::Certificate => ("input_changed", "shared"),
+            Topic::Flag => ("input_changed", "flags"),
+            Topic::HostName => ("input_changed", "wiki"),
+            Topic::Subset(_) => ("backend_left", "api"),
+        };
+        let history = history(topic, &[(Link::Connected, &[AddService, User, Input])]);
+        let run = expect_no_finding(&history, judge_mix(&history));
+        assert_eq!(run.steps_aside, [(reason, cause.to_owned())], "{topic:?}");
+    }
+}
+
+fn expect_no_mix(steps: &[(Link, &[Edit])]) {
+    for topic in TOPICS {
+        for history in portolan_cases::share(variants(&history(topic, steps))) {
+            expect_no_finding(&history, judge_mix(&history));
+        }
+    }
+}
+
+#[test]
+fn an_input_of_a_later_publication_ends_the_wait_of_its_user() {
+    expect_no_mix(&[
+        (Link::Connected, &[Move, User]),
+        (Link::Connected, &[Input]),
+    ]);
+}
+
+#[test]
+fn an_input_that_changed_during_a_disconnect_ends_the_wait_of_its_user() {
+    expect_no_mix(&[(Link::Reconnect, &[Move, User, Input])]);
+    expect_no_mix(&[
+        (Link::Connected, &[Move, User]),
+        (Link::Reconnect, &[Input]),
+    ]);
+}
+
+#[test]
+fn an_input_that_changed_during_a_restart_ends_the_wait_of_an_unknown_version() {
+    expect_no_mix(&[(Link::Restart, &[Move, User, Input])]);
+}
+
+#[test]
+fn a_bundle_on_a_separate_stream_ends_the_wait_of_a_restriction() {
+    let topic = Topic::Bundle(Restriction::Filter);
+    for link in [Link::Connected, Link::Reconnect, Link::Restart] {
+        let mut history = history(topic, &[(Link::Connected, &[Move, User]), (link, &[Input])]);
+        history.secrets = Secrets::OnOwnStream;
+        expect_no_finding(&history, judge_mix(&history));
+    }
+}
+
+#[test]
 fn a_user_keeps_its_wait_across_a_reconnect_if_its_input_is_unchanged() {
     for topic in [
         Topic::Bundle(Restriction::Socket),
@@ -184,6 +285,17 @@ fn a_user_keeps_its_wait_across_a_reconnect_if_its_input_is_unchanged() {
     ] {
         let steps: [(_, &[_]); 2] = [(Link::Connected, &[Move, User]), (Link::Reconnect, &[])];
         for history in variants(&history(topic, &steps)) {
+            expect_no_finding(&history, judge_routine(&history));
+        }
+    }
+}
+
+/// With a separate stream or with SotW, the server cannot tell whether the trust bundle has changed too.
+#[test]
+fn a_renewal_during_a_disconnect_does_not_end_the_wait_of_an_unrestricted_site() {
+    for link in [Link::Reconnect, Link::Restart] {
+        let steps: [(_, &[_]); 2] = [(Link::Connected, &[AddService]), (link, &[Renew])];
+        for history in variants(&history(Topic::Flag, &steps)) {
             expect_no_finding(&history, judge_routine(&history));
         }
     }
