@@ -1,11 +1,15 @@
 use std::collections::BTreeMap;
 
+use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::substitution_format_string::Format;
 use portolan_types::envoy::config::core::v3::{DataSource, SubstitutionFormatString, data_source};
 use portolan_types::envoy::extensions::access_loggers::file::v3::FileAccessLog;
 use portolan_types::envoy::extensions::access_loggers::file::v3::file_access_log::AccessLogFormat;
 use portolan_types::prost_types::value::Kind;
 use portolan_types::prost_types::{Struct, Value};
+
+use super::config_source::grpc_service;
+use super::partial_messages::{CommonGrpcAccessLog, HttpGrpcAccessLog};
 
 /// An access log in Envoy's default format. `path` may be `/dev/stdout`.
 #[must_use]
@@ -14,6 +18,34 @@ pub fn file_access_log(path: impl Into<String>) -> FileAccessLog {
         path: path.into(),
         ..FileAccessLog::default()
     }
+}
+
+/// An HTTP access log that Envoy streams to a gRPC service. `cluster` is its cluster, which needs HTTP/2. The service receives
+/// `log_name`, which must not be empty, in the first message of each stream.
+///
+/// Envoy sends its buffered entries every second, and drops entries while the service is unavailable. It never ends the stream, so
+/// the service must end it at shutdown.
+///
+/// The result is a packed `HttpGrpcAccessLogConfig`, so it requires no Cargo feature. Set its other fields with a
+/// [patch](super#from-task-to-patch).
+///
+/// ```
+/// use portolan_resources::build;
+/// use portolan_resources::build::setters::*;
+///
+/// let manager = build::http_connection_manager("routes")
+///     .with_access_log(&build::grpc_access_log("edge", "collector"));
+/// # drop(manager);
+/// ```
+#[must_use]
+#[doc(alias = "HttpGrpcAccessLogConfig")]
+pub fn grpc_access_log(log_name: impl Into<String>, cluster: impl Into<String>) -> Any {
+    Any::pack(&HttpGrpcAccessLog {
+        common_config: Some(CommonGrpcAccessLog {
+            log_name: log_name.into(),
+            grpc_service: Some(grpc_service(cluster.into())),
+        }),
+    })
 }
 
 /// Setters for access logs in files. The formats can have command operators such as `%RESPONSE_CODE%`.

@@ -91,6 +91,10 @@ pub fn require_ext_authz() -> ExtAuthzPerRoute {
 /// The configuration of [`ext_authz()`] for a route or a virtual host. The service receives these pairs as `context_extensions`.
 ///
 /// On a route, it also enables the filter if the virtual host disables it.
+///
+/// **Envoy's API marks these values as secrets.** Unless it stores secrets, a store therefore omits the whole resource that contains
+/// them, and logs a warning. New proxies then lack those routes after a restart without the source. Put values that are not secret
+/// into the route's `metadata` instead, and list their namespace in the filter's `route_metadata_context_namespaces`.
 #[must_use]
 pub fn ext_authz_context<K: Into<String>, V: Into<String>>(
     pairs: impl IntoIterator<Item = (K, V)>,

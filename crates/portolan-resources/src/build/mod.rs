@@ -61,6 +61,8 @@ mod error;
 mod escape;
 #[cfg(feature = "http-filters")]
 mod ext_authz;
+#[cfg(feature = "http-filters")]
+mod ext_proc;
 mod extension;
 mod filter_config;
 pub mod gateway;
@@ -95,7 +97,7 @@ mod udp;
 mod url;
 mod vhds;
 
-pub use access_log::{FileAccessLogExt, file_access_log};
+pub use access_log::{FileAccessLogExt, file_access_log, grpc_access_log};
 pub use address::socket_address;
 pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
 #[doc(hidden)]
@@ -120,6 +122,8 @@ pub use endpoint::{
 pub use error::InvalidSetting;
 #[cfg(feature = "http-filters")]
 pub use ext_authz::{ext_authz, ext_authz_context, http_ext_authz, require_ext_authz};
+#[cfg(feature = "http-filters")]
+pub use ext_proc::ext_proc;
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
 pub use filter_config::FilterConfigExt;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};

@@ -2,10 +2,24 @@
 //!
 //! Each feature compiles a whole family of messages, which a program with one UDP listener should not pay for.
 
-use portolan_types::envoy::config::core::v3::{ProxyProtocolConfig, TransportSocket};
+use portolan_types::envoy::config::core::v3::{GrpcService, ProxyProtocolConfig, TransportSocket};
 use portolan_types::envoy::config::rbac::v3::Rbac as Rules;
 use portolan_types::xds::r#type::matcher::v3::Matcher;
 use prost::{Message, Name};
+
+#[derive(Clone, Message)]
+pub(super) struct HttpGrpcAccessLog {
+    #[prost(message, optional, tag = "1")]
+    pub(super) common_config: Option<CommonGrpcAccessLog>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct CommonGrpcAccessLog {
+    #[prost(string, tag = "1")]
+    pub(super) log_name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(super) grpc_service: Option<GrpcService>,
+}
 
 #[derive(Clone, Message)]
 pub(super) struct NetworkRbac {
@@ -59,6 +73,7 @@ macro_rules! names {
 }
 
 names! {
+    HttpGrpcAccessLog = "envoy.extensions.access_loggers.grpc.v3" "HttpGrpcAccessLogConfig";
     NetworkRbac = "envoy.extensions.filters.network.rbac.v3" "RBAC";
     ProxyProtocolFilter = "envoy.extensions.filters.listener.proxy_protocol.v3" "ProxyProtocol";
     ProxyProtocolTransport = "envoy.extensions.transport_sockets.proxy_protocol.v3" "ProxyProtocolUpstreamTransport";

@@ -7,6 +7,8 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
 };
 
 /// A TLS certificate: the certificate chain and its private key, both in PEM format.
+///
+/// A store omits this secret, like all SDS resources, unless it stores secrets.
 #[must_use]
 pub fn tls_certificate(
     name: impl Into<String>,

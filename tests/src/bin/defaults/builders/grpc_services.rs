@@ -1,12 +1,13 @@
 //! Envoy reaches the services of a tonic server through clusters with any name.
 
-use std::future::ready;
+use std::future::{Ready, ready};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use axum::Router;
 use axum::routing::{MethodRouter, post};
 use portolan::prelude::*;
-use portolan_tests::{TestError, ensure};
+use portolan_tests::{TestError, ensure, eventually};
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -18,10 +19,12 @@ use tower::service_fn;
 
 use super::proxy::{Setup, to_echo};
 use crate::TIMEOUT;
-use crate::gateway::LOCAL;
+use crate::gateway::{LOCAL, send};
 
 const AUTHORIZER: &str = "platform/authorizer";
 const LIMITER: &str = "outbound|8081||limits";
+const PROCESSOR: &str = "platform/processor";
+const COLLECTOR: &str = "platform/collector";
 
 /// `RateLimitResponse.Code.OVER_LIMIT`.
 const OVER_LIMIT: i32 = 2;
@@ -29,8 +32,6 @@ const OVER_LIMIT: i32 = 2;
 const SERVING: i32 = 1;
 
 pub(super) async fn run(envoy: &Path) -> Result<(), TestError> {
-    let socket = TcpListener::bind(LOCAL).await?;
-    let address = socket.local_addr()?;
     let services = Router::new()
         .route(
             "/envoy.service.auth.v3.Authorization/Check",
@@ -44,11 +45,16 @@ pub(super) async fn run(envoy: &Path) -> Result<(), TestError> {
             "/grpc.health.v1.Health/Check",
             unary(|_| Verdict { code: SERVING }),
         );
-    let server = Server::builder().add_routes(services.into());
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(socket)));
+    let address = serve(services).await?;
 
     let limited = to_echo("/limited").with_rate_limit([build::limit_by_value("route", "limited")]);
-    let mut setup = Setup::new([limited]);
+    let maintenance = |prefix| build::direct_response(prefix, 503, "back soon");
+    let mut setup = Setup::new([
+        limited,
+        maintenance("/private/public").without_filter("authz"),
+        maintenance("/private/maintenance"),
+        maintenance("/maintenance"),
+    ]);
     let mut limit = build::global_rate_limit("shop", LIMITER);
     limit.timeout = Some(build::duration(TIMEOUT));
     setup.manager = setup
@@ -63,7 +69,14 @@ pub(super) async fn run(envoy: &Path) -> Result<(), TestError> {
     ];
     let proxy = setup.start(envoy).await?;
 
-    for (path, status) in [("/", 200), ("/private", 403), ("/limited", 429)] {
+    for (path, status) in [
+        ("/", 200),
+        ("/private", 403),
+        ("/limited", 429),
+        ("/maintenance", 503),
+        ("/private/maintenance", 403),
+        ("/private/public", 503),
+    ] {
         proxy.get(path, &[]).await?.has_status(status)?;
     }
     let healthy = format!("cluster.{AUTHORIZER}.membership_healthy");
@@ -71,6 +84,55 @@ pub(super) async fn run(envoy: &Path) -> Result<(), TestError> {
         proxy.envoy.stat(&healthy).await? == 1,
         "the health check fails",
     )
+}
+
+pub(super) async fn streams(envoy: &Path) -> Result<(), TestError> {
+    let services = Router::new()
+        .route(
+            "/envoy.service.ext_proc.v3.ExternalProcessor/Process",
+            post(grpc_ok),
+        )
+        .route(
+            "/envoy.service.accesslog.v3.AccessLogService/StreamAccessLogs",
+            post(grpc_ok),
+        );
+    let address = serve(services).await?;
+    let mut processor = build::ext_proc(PROCESSOR);
+    processor.message_timeout = Some(build::duration(TIMEOUT));
+    let mut setup = Setup::new([]);
+    setup.manager = setup
+        .manager
+        .with_filter("processor", &processor)
+        .with_access_log(&build::grpc_access_log("edge", COLLECTOR));
+    let cluster = |name| build::static_cluster(name, [address]).with_http2();
+    setup.clusters = vec![cluster(PROCESSOR), cluster(COLLECTOR)];
+    let proxy = setup.start(envoy).await?;
+
+    // Not `Proxy::get`, because the evaluator cannot predict a processor.
+    let (status, response) = send(proxy.address, Ipv4Addr::LOCALHOST, "GET /", "").await?;
+    ensure(status == 200, response)?;
+    // With an invalid authority, the server resets each call before it responds.
+    for cluster in [PROCESSOR, COLLECTOR] {
+        let responses = format!("cluster.{cluster}.upstream_rq_200");
+        eventually(&responses, TIMEOUT, || async {
+            ensure(proxy.envoy.stat(&responses).await? > 0, "no response")
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+async fn serve(services: Router) -> Result<SocketAddr, TestError> {
+    let socket = TcpListener::bind(LOCAL).await?;
+    let address = socket.local_addr()?;
+    let server = Server::builder().add_routes(services.into());
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(socket)));
+    Ok(address)
+}
+
+/// Ends a streaming call successfully, without a message.
+fn grpc_ok() -> Ready<axum::response::Response> {
+    ready(Status::ok("").into_http())
 }
 
 fn authorize(request: &Call) -> CheckResponse {

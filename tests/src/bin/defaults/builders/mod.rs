@@ -6,6 +6,7 @@ mod grpc_services;
 mod headers;
 mod paths;
 mod proxy;
+mod recipes;
 mod texts;
 mod transport;
 
@@ -35,6 +36,10 @@ pub(crate) fn add(runner: &mut Runner, envoy: &'static Path) {
     runner.add("builders: JWT for each route", async || authentication::jwt(envoy).await);
     runner.add("builders: authorization over HTTP", async || authentication::http_service(envoy).await);
     runner.add("builders: gRPC services whose cluster name is no authority", async || Box::pin(grpc_services::run(envoy)).await);
+    runner.add("builders: streaming gRPC services whose cluster name is no authority", async || Box::pin(grpc_services::streams(envoy)).await);
+    runner.add("builders: a redirect to HTTPS that spares ACME challenges", async || recipes::acme_challenges(envoy).await);
+    runner.add("builders: a gRPC backend", async || recipes::grpc_backend(envoy).await);
+    runner.add("builders: certificates by SNI, and a DNS name with TLS", async || Box::pin(recipes::server_names(envoy)).await);
     runner.add("builders: the PROXY protocol", async || transport::proxy_protocol(envoy).await);
     runner.add("builders: rules behind the PROXY protocol", async || transport::rules(envoy).await);
     runner.add("builders: UDP", async || transport::udp(envoy).await);
