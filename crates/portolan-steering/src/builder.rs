@@ -142,7 +142,8 @@ impl SteeringBuilder {
     /// Writes secrets to the disk and to the decision store, unencrypted.
     ///
     /// By default, the stores get no SDS resources, no resources with a private key in PEM format, and no resources with an
-    /// inline value in a field that the API marks as sensitive.
+    /// inline value in a field that the API marks as sensitive. They log a warning once for each omitted resource that is not an SDS
+    /// secret, with the name of the field.
     ///
     /// An SDS resource that the model has replaced or removed is deleted, unless a rollout, a rollback or a quarantine serves a
     /// configuration that had it. A resource with an inline secret stays for as long as its configuration.

@@ -20,6 +20,8 @@ mod losses;
 #[cfg(unix)]
 mod machine;
 mod no_effect;
+#[cfg(unix)]
+mod omitted;
 mod on_call;
 mod operate;
 mod plan;

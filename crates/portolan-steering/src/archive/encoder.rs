@@ -44,6 +44,8 @@ pub(crate) struct Encoded {
     /// The continuation of the log. It is empty if the log has all sets.
     pub(crate) entry: Vec<u8>,
     pub(crate) index: Vec<u8>,
+    /// The resources that the entry omits because of an inline secret.
+    pub(crate) omitted: Vec<Resource>,
     /// The resources of which the entry has only the ids.
     #[cfg_attr(
         not(feature = "disk"),
@@ -62,6 +64,7 @@ pub(crate) struct Encoded {
 struct Entry<'a> {
     sets: Vec<StoredSet>,
     shared: Vec<Resource>,
+    omitted: Vec<Resource>,
     contents: Option<&'a mut KnownContents>,
     /// The sets to which the index refers, if the log can have secrets.
     used: Vec<(TypeUrl, ResourceSet)>,
@@ -93,6 +96,7 @@ impl Encoder {
     }
 
     /// Encodes a whole archive with its resources, as the decision stores have it.
+    #[cfg(test)]
     pub(crate) fn encode_alone(mut self, archive: &Archive) -> Vec<u8> {
         let Encoded { entry, index, .. } = self.encode(archive, None);
         [entry, index].concat()
@@ -112,6 +116,7 @@ impl Encoder {
         let mut entry = Entry {
             sets: Vec::new(),
             shared: Vec::new(),
+            omitted: Vec::new(),
             contents,
             used: Vec::new(),
         };
@@ -176,6 +181,7 @@ impl Encoder {
             ]
             .concat(),
             shared: entry.shared,
+            omitted: entry.omitted,
         }
     }
 
@@ -297,6 +303,7 @@ impl Encoder {
                     .omitted
                     .insert(name.clone(), resource.version().to_string());
                 stored.pending.push(name);
+                entry.omitted.push(resource.clone());
             } else {
                 stored.upserts.push(StoredResource::of(resource));
                 if is_on_disk {

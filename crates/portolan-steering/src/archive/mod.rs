@@ -11,6 +11,7 @@ mod lost_configs;
 #[cfg(feature = "disk")]
 mod lost_contents;
 mod messages;
+mod omissions;
 mod secrets;
 mod state;
 mod stored_resource;
@@ -28,6 +29,7 @@ pub(crate) use self::encoder::Encoder;
 #[cfg(feature = "disk")]
 pub(crate) use self::lost_contents::{Reduced, without_lost_contents};
 pub(crate) use self::messages::with_padding;
+pub(crate) use self::omissions::OmissionWarnings;
 pub(crate) use self::secrets::Secrets;
 pub(crate) use self::state::{Archive, Circumstances, SettledNodes};
 pub(crate) use self::timeline::Period;

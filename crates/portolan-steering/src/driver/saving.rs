@@ -197,6 +197,7 @@ impl Driver {
             Save {
                 archive,
                 secrets: self.stores.secrets,
+                omissions: Arc::clone(&self.stores.records.omissions),
                 removal,
                 cause,
                 time: now,

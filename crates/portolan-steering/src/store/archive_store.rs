@@ -13,7 +13,7 @@ use portolan_core::internal::lock;
 use tokio::sync::Notify;
 
 use super::decision_store::StoreError;
-use crate::archive::{Archive, Secrets};
+use crate::archive::{Archive, OmissionWarnings, Secrets};
 
 pub(crate) trait ArchiveStore: Debug + Send + Sync {
     /// Reads the archives of all groups. `secrets` is the setting of this process.
@@ -50,12 +50,30 @@ pub(crate) type Restored = (String, Result<Archive, StoreError>);
 pub(crate) struct Save {
     pub(crate) archive: Archive,
     pub(crate) secrets: Secrets,
+    pub(crate) omissions: Arc<OmissionWarnings>,
     pub(crate) removal: Removal,
     pub(crate) cause: Cause,
     /// By the clock of the steering.
     pub(crate) time: Duration,
     pub(crate) number: u64,
     pub(crate) receipt: Arc<Receipt>,
+}
+
+#[cfg(all(test, feature = "disk"))]
+impl Save {
+    /// The first write of an archive, without secrets.
+    pub(crate) fn of(archive: Archive) -> Self {
+        Self {
+            archive,
+            secrets: Secrets::Omit,
+            omissions: Arc::default(),
+            removal: Removal::Unused,
+            cause: Cause::Change,
+            time: Duration::ZERO,
+            number: 1,
+            receipt: Arc::default(),
+        }
+    }
 }
 
 /// The reason for a write. It allows the disk to write less than the whole archive.

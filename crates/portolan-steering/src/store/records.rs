@@ -20,7 +20,7 @@ use super::checksum::{has_wrong_checksum, with_checksum};
 use super::deadline::Deadline;
 use super::decision_store::{DecisionStore, StoreError};
 use super::memory::MemoryStore;
-use crate::archive::{Archive, Encoder, Secrets, decode, with_padding};
+use crate::archive::{Archive, Encoder, OmissionWarnings, Secrets, decode, with_padding};
 use crate::configuration::types::ConfigTypes;
 use crate::configuration::{Config, ConfigId, digest};
 use crate::decisions::Decisions;
@@ -37,6 +37,8 @@ pub(crate) struct Records {
     store: Box<dyn DecisionStore>,
     /// `None` if the store is the memory of this process, which may have all secrets.
     secrets: Option<Secrets>,
+    /// The disk shares them, so that a resource is not reported for each store.
+    pub(crate) omissions: Arc<OmissionWarnings>,
     count: AtomicUsize,
     pub(crate) deadline: Deadline,
     encoding: tokio::sync::Mutex<()>,
@@ -137,6 +139,7 @@ impl Records {
         Self {
             store,
             secrets: Some(secrets),
+            omissions: Arc::default(),
             count: AtomicUsize::new(0),
             deadline: Deadline::default(),
             encoding: tokio::sync::Mutex::default(),
@@ -321,17 +324,25 @@ impl Records {
         types: &ConfigTypes,
     ) -> Result<Upload, StoreError> {
         let configs = copies.iter().map(|config| config.id).collect();
-        let encoder = Encoder::new(secrets);
+        let mut encoder = Encoder::new(secrets);
+        // A store that may have secrets only omits them from configurations that no node needs.
+        let is_warned = self.secrets == Some(Secrets::Omit);
+        let omissions = Arc::clone(&self.omissions);
         let needs_padding = self.secrets.is_some() && secrets != Secrets::Omit;
         let types = types.clone();
         // One group at a time, because a model can change thousands of them.
         let _encoding = self.encoding.lock().await;
         let encoding = spawn_blocking(move || {
-            let mut bytes = encoder.encode_alone(&Archive {
+            let archive = Archive {
                 copies,
                 types,
                 ..Archive::default()
-            });
+            };
+            let encoded = encoder.encode(&archive, None);
+            if is_warned {
+                omissions.report(&encoded.omitted);
+            }
+            let mut bytes = [encoded.entry, encoded.index].concat();
             if needs_padding {
                 bytes = with_padding(&bytes);
             }

@@ -146,7 +146,7 @@ impl Log {
         }
         self.indexed = None;
         overlay::delete(statements, group)?;
-        self.write(statements, group, &save.archive, save.secrets, contents)?;
+        self.write(statements, group, save, contents)?;
         self.next_indexed = model.cloned();
         self.indexed_at = save.time;
         Ok(())
@@ -156,10 +156,11 @@ impl Log {
         &mut self,
         statements: &mut Statements<'_>,
         group: &str,
-        archive: &Archive,
-        secrets: Secrets,
+        save: &Save,
         contents: &mut KnownContents,
     ) -> rusqlite::Result<()> {
+        let archive = &save.archive;
+        let secrets = save.secrets;
         // After a write of another process, the log starts again.
         let is_own = self.is_new() || checksum(statements, group)? == self.checksum;
         if !is_own || self.room == 0 || self.written + self.unwritten.len() >= MAX_ENTRIES {
@@ -175,6 +176,7 @@ impl Log {
             *self = Self::new(secrets);
             encoded = self.encoder.encode(archive, Some(contents));
         }
+        save.omissions.report(&encoded.omitted);
         if !encoded.entry.is_empty() {
             let entry = Entry {
                 bytes: encoded.entry,
@@ -358,8 +360,7 @@ mod tests {
             log.write(
                 &mut Statements::new(&transaction),
                 "edge",
-                &archive,
-                Secrets::Omit,
+                &Save::of(archive),
                 &mut contents.known,
             )
             .unwrap();

@@ -281,19 +281,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::archive::{Archive, Secrets};
-    use crate::store::Removal;
+    use crate::archive::Archive;
 
     fn save() -> Save {
-        Save {
-            archive: Archive::default(),
-            secrets: Secrets::Omit,
-            removal: Removal::Unused,
-            cause: Cause::Change,
-            time: Duration::ZERO,
-            number: 1,
-            receipt: Arc::default(),
-        }
+        Save::of(Archive::default())
     }
 
     #[test]
