@@ -60,6 +60,9 @@ mod service_mesh {}
 #[doc = include_str!("../../docs/reference/metrics.md")]
 mod metrics {}
 
+#[doc = include_str!("../../docs/guide/services.md")]
+mod services {}
+
 #[doc = include_str!("../../docs/guide/sources.md")]
 mod sources {}
 

@@ -7,10 +7,11 @@ use anyhow::Result;
 use crate::interop;
 use crate::workspace::{Workspace, succeed};
 
-const TARGETS: [&str; 3] = [
+const TARGETS: [&str; 4] = [
     "--test=test_envoy",
     "--example=testing_guide",
     "--bin=edge_gateway",
+    "--bin=authorization_gateway",
 ];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {

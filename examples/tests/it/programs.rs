@@ -511,3 +511,14 @@ fn canary() {
         ],
     );
 }
+
+#[test]
+fn authorization_gateway() {
+    let model = concat!(env!("CARGO_MANIFEST_DIR"), "/api_keys.json");
+    let mut program = Program::start(
+        env!("CARGO_BIN_EXE_authorization_gateway"),
+        [model, "--listen", "127.0.0.1:0"],
+    );
+    program.expect("serving on ");
+    program.interrupt();
+}

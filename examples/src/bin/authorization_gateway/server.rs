@@ -1,0 +1,43 @@
+//! Serves xDS and the services on one port, and stops without failing a request.
+
+use std::time::Duration;
+
+use portolan::prelude::*;
+use portolan::types::envoy::service::accesslog::v3::access_log_service_server::AccessLogServiceServer;
+use portolan::types::envoy::service::auth::v3::authorization_server::AuthorizationServer;
+use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
+
+use crate::access_log::AccessLog;
+use crate::authorization::Authorizer;
+use crate::keys::Keys;
+use crate::model::Model;
+
+/// Returns at most 4 s after `signal`.
+pub(crate) async fn serve(
+    plane: &ControlPlane<Model, String>,
+    incoming: Incoming,
+    keys: Keys,
+    lines: mpsc::Sender<String>,
+    signal: impl Future<Output = ()>,
+) -> Result<(), BoxError> {
+    let (stop_logs, stopping) = watch::channel(false);
+    let stop = async {
+        signal.await;
+        // Fail the health check, and keep serving until each Envoy calls another replica.
+        plane.xds().set_ready(false);
+        sleep(Duration::from_secs(2)).await;
+        let scope = WaitScope::all().without_delayed_removals();
+        let _ = plane.publisher().wait(scope, Duration::from_secs(1)).await;
+        stop_logs.send_replace(true);
+    };
+    plane
+        .serve(incoming)
+        .with_service(plane.xds().health())
+        .with_service(AuthorizationServer::new(Authorizer(keys)))
+        .with_service(AccessLogServiceServer::new(AccessLog { lines, stopping }))
+        .with_grace(Duration::from_secs(1))
+        .until(stop)
+        .await?;
+    Ok(())
+}

@@ -1,0 +1,194 @@
+//! Tests the gateway with requests through a real Envoy.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use portolan::prelude::*;
+use portolan::testing::{self, TestEnvoy};
+use portolan::types::envoy::service::accesslog::v3::access_log_service_client::AccessLogServiceClient;
+use portolan_harness::{Backend, connect, get_with};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::keys::Keys;
+use crate::model::{Model, Tenant};
+use crate::{GROUP, server};
+
+/// Only reached if a test fails.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn only_a_key_of_the_routes_tenant_reaches_the_backend() -> Result<(), BoxError> {
+    let mut replica = Replica::start()?;
+    let gateway = Gateway::start(&[&replica]).await?;
+    assert_eq!(
+        gateway.status("a", "key-a").await?,
+        503,
+        "before the first model"
+    );
+
+    replica.publish(&gateway.model).await?;
+    let forged = [
+        ("host", "a.example"),
+        ("x-api-key", "key-a"),
+        ("x-tenant", "b"),
+    ];
+    let reply = get_with(gateway.model.ingress, "/cart", &forged).await?;
+    assert_eq!(reply.body, r#"x-tenant ["a"], x-api-key []"#);
+    for key in ["key-b", "wrong", ""] {
+        assert_eq!(gateway.status("a", key).await?, 401, "{key:?}");
+    }
+    let without_key = get_with(gateway.model.ingress, "/", &[("host", "a.example")]).await?;
+    assert_eq!(without_key.status, 401);
+
+    let logged =
+        async { while replica.lines.recv().await.unwrap() != r#"200 "a.example/cart""# {} };
+    Ok(timeout(TIMEOUT, logged).await?)
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn a_denied_model_revokes_keys_but_locks_no_tenant_out() -> Result<(), BoxError> {
+    let replica = Replica::start()?;
+    let gateway = Gateway::start(&[&replica]).await?;
+    replica.publish(&gateway.model).await?;
+
+    // This model lacks `b`, and gives its domain to both `a` and `c`, which the checks deny.
+    let mut denied = gateway.model.clone();
+    let mut moved = denied.tenants.remove("b").unwrap();
+    for id in ["a", "c"] {
+        moved.keys = [format!("new-{id}")].into();
+        denied.tenants.insert(id.to_owned(), moved.clone());
+    }
+    assert!(replica.publish(&denied).await.is_err());
+    for (tenant, key, status) in [
+        ("a", "key-a", 401),
+        ("a", "new-a", 200),
+        ("b", "key-b", 200),
+        ("b", "new-a", 401),
+        ("b", "new-c", 401),
+    ] {
+        assert_eq!(gateway.status(tenant, key).await?, status, "{tenant} {key}");
+    }
+
+    denied.tenants.remove("c");
+    replica.publish(&denied).await?;
+    assert_eq!(replica.keys.is_valid("b", "key-b").await, Some(false));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn no_request_fails_while_one_of_two_replicas_stops() -> Result<(), BoxError> {
+    let staying = Replica::start()?;
+    let stopping = Replica::start()?;
+    let gateway = Gateway::start(&[&staying, &stopping]).await?;
+    staying.publish(&gateway.model).await?;
+    stopping.publish(&gateway.model).await?;
+
+    drop(stopping.signal);
+    let mut requests_after_exit = 0;
+    while requests_after_exit < 4 {
+        assert_eq!(gateway.status("a", "key-a").await?, 200);
+        requests_after_exit += usize::from(stopping.server.is_finished());
+        sleep(Duration::from_millis(20)).await;
+    }
+    stopping.server.await?
+}
+
+#[tokio::test]
+async fn a_stop_ends_an_access_log_stream_without_an_error() -> Result<(), BoxError> {
+    let replica = Replica::start()?;
+    let mut client = AccessLogServiceClient::new(connect(replica.address).await?);
+    drop(replica.signal);
+    timeout(TIMEOUT, client.stream_access_logs(tokio_stream::pending())).await??;
+    replica.server.await?
+}
+
+struct Replica {
+    plane: ControlPlane<Model, String>,
+    keys: Keys,
+    address: SocketAddr,
+    lines: mpsc::Receiver<String>,
+    /// Dropping it stands for SIGTERM.
+    signal: oneshot::Sender<()>,
+    server: JoinHandle<Result<(), BoxError>>,
+}
+
+impl Replica {
+    /// Unlike `main`, it listens before the first model.
+    fn start() -> Result<Self, BoxError> {
+        let plane = crate::start();
+        let keys = Keys::default();
+        let incoming = Incoming::bind("127.0.0.1:0")?;
+        let (sender, lines) = mpsc::channel(100);
+        let (signal, signalled) = oneshot::channel();
+        Ok(Self {
+            plane: plane.clone(),
+            keys: keys.clone(),
+            address: incoming.local_addr()?,
+            lines,
+            signal,
+            server: tokio::spawn(async move {
+                let signal = async { signalled.await.unwrap_or_default() };
+                server::serve(&plane, incoming, keys, sender, signal).await
+            }),
+        })
+    }
+
+    async fn publish(&self, model: &Model) -> Result<(), BoxError> {
+        self.keys.publish(&self.plane, model.clone()).await
+    }
+}
+
+/// An Envoy with routes for the tenants `a` and `b`.
+struct Gateway {
+    model: Model,
+    _envoy: TestEnvoy<Model>,
+    _backend: Backend,
+}
+
+impl Gateway {
+    /// The first replica serves the routes. No replica gets the keys.
+    async fn start(replicas: &[&Replica]) -> Result<Self, BoxError> {
+        let backend = echo(["x-tenant", "x-api-key"]).await?;
+        let tenant = |id: &str| {
+            let tenant = Tenant {
+                domain: format!("{id}.example"),
+                backend: backend.address(),
+                keys: [format!("key-{id}"), String::new()].into(),
+            };
+            (id.to_owned(), tenant)
+        };
+        let model = Model {
+            ingress: testing::free_address()?,
+            replicas: replicas.iter().map(|replica| replica.address).collect(),
+            tenants: [tenant("a"), tenant("b")].into(),
+        };
+        let mut envoy = TestEnvoy::start(&replicas[0].plane, build::node("test", GROUP)).await?;
+        envoy.apply(model.clone()).await?;
+        Ok(Self {
+            model,
+            _envoy: envoy,
+            _backend: backend,
+        })
+    }
+
+    async fn status(&self, tenant: &str, key: &str) -> Result<u16, BoxError> {
+        let host = format!("{tenant}.example");
+        let headers = [("host", host.as_str()), ("x-api-key", key)];
+        Ok(get_with(self.model.ingress, "/", &headers).await?.status)
+    }
+}
+
+/// A backend that responds with all values of these request headers.
+pub(crate) async fn echo<const N: usize>(names: [&'static str; N]) -> Result<Backend, BoxError> {
+    Backend::answering(move |request| {
+        let values = |name| Vec::from_iter(request.headers().get_all(name));
+        let headers = names.map(|name| format!("{name} {:?}", values(name)));
+        http::Response::new(headers.join(", "))
+    })
+    .await
+}
