@@ -1,6 +1,6 @@
 """Compares a plain Portolan translator with a straightforward go-control-plane program.
 
-`cargo xtask plain` builds the three programs and passes their paths. docs/benchmarks.md describes the method.
+`cargo xtask plain` builds the three programs and passes their paths. benches/README.md describes the method.
 """
 
 import argparse

@@ -48,7 +48,7 @@ const CLIENTS: &[Gate] = &[
     gate("programs", "the programs of this lane compile", program::run),
     gate("first-contact", "the first steps of README.md and of the guide work with a real Envoy", first_contact::run),
     gate("interop", "a real Envoy obeys", interop::run),
-    gate("test-envoy", "the tests of TestEnvoy, of the testing guide and of the edge gateway pass", test_envoy::run),
+    gate("test-envoy", "the tests of TestEnvoy, of the testing guide and of the gateway examples pass", test_envoy::run),
     gate("traffic", "Envoy loses no requests while its configuration changes", traffic::run),
     gate("day", "the tenants of a busy gateway are independent, and its status is true", day::short),
     gate("grpc", "grpcio loses no calls while its configuration changes", grpc::python),

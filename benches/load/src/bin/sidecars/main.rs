@@ -1,5 +1,5 @@
 //! The whole product under a mesh of sidecars or a fleet of gateways, beside go-control-plane. Run it with
-//! `cargo xtask sidecars`; `docs/benchmarks.md` explains the tables.
+//! `cargo xtask sidecars`; `benches/README.md` explains the tables.
 //!
 //! Both servers are a [`Server`](portolan_load::Server) for the [mesh], with these commands:
 //!
