@@ -24,7 +24,7 @@ fn spawn_server(xds: &XdsServer, incoming: Incoming) -> SocketAddr {
     address
 }
 
-async fn open(server: SocketAddr) -> Result<Delta, portolan::tonic::Status> {
+async fn open(server: SocketAddr) -> Result<Delta, tonic::Status> {
     let channel = connect(server).await.unwrap();
     Delta::open(channel, "edge", &[well_known::CLUSTER]).await
 }
@@ -165,10 +165,7 @@ mod stop {
             assert_eq!(plane.xds().streams(), 1);
             proxy.ack(&slow);
             assert_eq!(proxy.accept_names().await, ["web-2"]);
-            assert_eq!(
-                proxy.next().await.unwrap_err().code(),
-                portolan::tonic::Code::Ok
-            );
+            assert_eq!(proxy.next().await.unwrap_err().code(), tonic::Code::Ok);
         };
         let (served, ()) = tokio::join!(serve(&plane, incoming, signalled), proxy);
         served.unwrap();

@@ -18,6 +18,7 @@ async fn serve<M>(
         let scope = WaitScope::all().without_delayed_removals();
         let _ = plane.publisher().wait(scope, Duration::from_secs(5)).await;
     };
-    plane.serve(incoming).with_grace(Duration::from_secs(1)).until(stop).await?;
+    let server = plane.serve(incoming).with_service(plane.xds().health());
+    server.with_grace(Duration::from_secs(1)).until(stop).await?;
     Ok(())
 }
