@@ -278,6 +278,8 @@ impl<G: GroupKey> Reports<G> {
     /// The reports of groups whose published snapshot does not contain the model, sorted by group. After a
     /// [validation](crate::Publisher::validate), the groups for which the model is not valid. A group that
     /// [does not exist](Outcome::NoSuchGroup) has not failed.
+    ///
+    /// The reports of [`flush`](crate::Publisher::flush) also include denied groups whose nodes have left, unlike those of `publish`.
     pub fn failed(&self) -> impl Iterator<Item = (&G, &Arc<PublishReport>)> {
         self.iter().filter(|(_, report)| report.has_failed())
     }

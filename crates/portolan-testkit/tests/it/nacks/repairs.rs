@@ -63,7 +63,7 @@ impl Proxy {
     }
 
     fn send_withheld(&mut self) {
-        for (nonce, error) in self.withheld.take().unwrap() {
+        for (nonce, error) in self.withheld.take().unwrap_or_default() {
             self.inner.answer(&CLUSTER, &nonce, error);
         }
     }

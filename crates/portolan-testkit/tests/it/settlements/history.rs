@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::{Generation, Node, Settlement};
 use portolan_testkit::{EnvoyClient, EnvoyMux, GrpcClient, Pair};
 use proptest::prelude::*;
@@ -128,8 +129,8 @@ fn histories(kind: Kind) -> impl Strategy<Value = History> {
 /// The range in `PORTOLAN_SEEDS`, such as `7..8`, or else the first seeds.
 fn seeds() -> Range<u32> {
     if let Ok(seeds) = std::env::var("PORTOLAN_SEEDS") {
-        let (first, end) = seeds.split_once("..").unwrap();
-        return first.parse().unwrap()..end.parse().unwrap();
+        let (first, end) = seeds.split_once("..").expect("PORTOLAN_SEEDS is a range");
+        return first.parse().expect("a seed")..end.parse().expect("a seed");
     }
     if portolan_cases::is_full_run() {
         return 0..ALL_HISTORIES;
@@ -254,7 +255,7 @@ impl Run {
             pair.advance(after);
         }
         // A known limit: the requests of such an Envoy look like those of one that gets its clusters from elsewhere.
-        let is_starting = self.client.lock().unwrap().simulated.is_starting();
+        let is_starting = lock(&self.client).simulated.is_starting();
         match link {
             Link::Stable => {}
             Link::Stalls => {
@@ -263,7 +264,7 @@ impl Run {
                 pair.set_window(0);
                 pair.advance(secs(1));
                 pair.set_window(usize::MAX);
-                self.client.lock().unwrap().last_activity = pair.now();
+                lock(&self.client).last_activity = pair.now();
             }
             Link::Reconnects | Link::Cut(_) | Link::Restarts if is_starting => {}
             Link::Reconnects | Link::Cut(_) => pair.connect(),

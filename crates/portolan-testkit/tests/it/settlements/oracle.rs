@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan_core::{
     Announced, Generation, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, Source,
@@ -45,27 +46,31 @@ impl Oracle {
     }
 
     pub(super) fn publish(&self, now: Duration, snapshot: Snapshot) -> Generation {
-        let mut client = self.client.lock().unwrap();
+        let mut client = lock(&self.client);
         client.now = now;
         client.last_activity = now;
         let generation = self.source.publish(snapshot.clone());
-        self.published.lock().unwrap().insert(generation, snapshot);
+        lock(&self.published).insert(generation, snapshot);
         generation
     }
 
     pub(super) fn take_findings(&self) -> Findings {
-        std::mem::take(&mut self.findings.lock().unwrap())
+        std::mem::take(&mut lock(&self.findings))
     }
 
     /// The client uses each published resource of these types, so it must serve with exactly that version.
     fn compare(&self, report: &str, published: &Snapshot) {
-        let client = self.client.lock().unwrap();
+        let client = lock(&self.client);
         for url in [CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET] {
             let applied = client.simulated.applied(&url);
-            for resource in published.set(&url).unwrap().iter() {
+            for resource in published
+                .set(&url)
+                .expect("a snapshot covers all types")
+                .iter()
+            {
                 let found = applied.get(resource.name());
                 if found.is_none_or(|found| resource.body() != found.as_bytes()) {
-                    self.findings.lock().unwrap().false_acks.push(format!(
+                    lock(&self.findings).false_acks.push(format!(
                         "{report} at {:?}, but the {} {} is {found:?} instead of {:?}",
                         client.now,
                         url.message_name(),
@@ -121,10 +126,10 @@ impl View for JudgedView {
 
     /// The status and `wait` read this report.
     fn settled(&mut self, settlement: Settlement) {
-        self.oracle.findings.lock().unwrap().last_settlement = Some(settlement);
+        lock(&self.oracle.findings).last_settlement = Some(settlement);
         if !settlement.is_rejecting() {
-            self.oracle.findings.lock().unwrap().settlements += 1;
-            let published = self.oracle.published.lock().unwrap();
+            lock(&self.oracle.findings).settlements += 1;
+            let published = lock(&self.oracle.published);
             self.oracle
                 .compare("settled", &published[&settlement.generation()]);
         }
@@ -138,11 +143,11 @@ impl View for JudgedView {
         if matches!(turn.nacked, Some([])) && record.delayed_updates.is_empty() {
             self.oracle.compare("ACKed", turn.loaded);
         }
-        let mut answered = self.answered.lock().unwrap();
+        let mut answered = lock(&self.answered);
         if record.is_answered && answered.replace(record.generation) != Some(record.generation) {
-            let client = self.oracle.client.lock().unwrap();
+            let client = lock(&self.oracle.client);
             let silence = client.now.saturating_sub(client.last_activity);
-            let mut findings = self.oracle.findings.lock().unwrap();
+            let mut findings = lock(&self.oracle.findings);
             findings.longest_silence = silence.max(findings.longest_silence);
             findings.last_answered = Some(record.generation);
         }

@@ -139,7 +139,7 @@ impl Site {
                 body += " bad";
             }
             out.upsert(Resource::builder(url, format!("{prefix}{number}"), body))
-                .unwrap();
+                .expect("the names are unique");
         };
         for (&listener, clusters) in &self.routes {
             let mut words = format!("port={listener} rds=r{listener}");
@@ -163,7 +163,7 @@ impl Site {
         }
         if self.has_runtime {
             out.upsert(Resource::builder(RUNTIME, "unused", "layer"))
-                .unwrap();
+                .expect("the names are unique");
         }
         out.build()
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan_core::{Name, TypeUrl};
 use portolan_engine::{Request, Response, Variant};
@@ -94,7 +95,7 @@ impl SlowClient {
 
     /// Passes an input to the simulated client, and queues the resulting requests. The first one in the queue leaves immediately.
     fn handle(&mut self, now: Duration, gap: Duration, input: impl FnOnce(&mut dyn Client)) {
-        let mut observed = self.observed.lock().unwrap();
+        let mut observed = lock(&self.observed);
         observed.now = now;
         let client = observed.simulated.client();
         input(client);
@@ -107,11 +108,11 @@ impl SlowClient {
 
 impl Client for SlowClient {
     fn variant(&self) -> Variant {
-        self.observed.lock().unwrap().simulated.client().variant()
+        lock(&self.observed).simulated.client().variant()
     }
 
     fn awaits_first_response(&self) -> bool {
-        let mut observed = self.observed.lock().unwrap();
+        let mut observed = lock(&self.observed);
         observed.simulated.client().awaits_first_response()
     }
 
@@ -120,14 +121,14 @@ impl Client for SlowClient {
         self.handle(now, self.gaps.opening, |client| {
             client.handle_connected(now);
         });
-        self.observed.lock().unwrap().last_activity = now;
+        lock(&self.observed).last_activity = now;
     }
 
     fn handle_response(&mut self, now: Duration, response: &Response) {
         self.handle(now, self.gaps.later, |client| {
             client.handle_response(now, response);
         });
-        self.observed.lock().unwrap().last_activity = now;
+        lock(&self.observed).last_activity = now;
     }
 
     fn handle_timeout(&mut self, now: Duration) {
@@ -139,7 +140,7 @@ impl Client for SlowClient {
     }
 
     fn poll_request(&mut self) -> Option<Request> {
-        let mut observed = self.observed.lock().unwrap();
+        let mut observed = lock(&self.observed);
         let (leaves, _) = self.queue.front()?;
         if *leaves > observed.now {
             return None;
@@ -149,7 +150,7 @@ impl Client for SlowClient {
     }
 
     fn poll_timeout(&self) -> Option<Duration> {
-        let mut observed = self.observed.lock().unwrap();
+        let mut observed = lock(&self.observed);
         // A request that is due waits only for a connection.
         let mut departures = self.queue.iter().map(|(leaves, _)| *leaves);
         let departure = departures.find(|leaves| *leaves > observed.now);
