@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use portolan_core::Reference;
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::VIRTUAL_HOST;
 
@@ -10,6 +11,7 @@ use super::order::{self, Front};
 use super::route::Route;
 use super::{Exposure, Search};
 use crate::pieces::claims::requests;
+use crate::pieces::paths::{Stop, is_backend};
 use crate::pieces::{NEW, OLD, Piece};
 use crate::schema::ROUTES;
 use crate::schema::routing::{HOST_MIRRORS, HOST_RESTRICTIONS};
@@ -43,7 +45,7 @@ impl Search<'_, '_> {
             [old_routes, new_routes].map(|routes| Vec::from_iter(routes.into_iter().map(Route)));
         let exposed = order::exposed_routes(&old_routes, &new_routes);
         let exposed = exposed.into_iter().map(|(route, by)| (route, piece, by));
-        self.expose_routes(&old_rest, exposed);
+        self.expose_routes(piece, &old_rest, exposed);
         true
     }
 
@@ -98,7 +100,7 @@ impl Search<'_, '_> {
             let [_, versions] = self.change.hosts(rival);
             for body in versions {
                 if may_reject_any_path(&body, *rivalry, &own_restrictions) {
-                    return self.expose_piece(host, &Exposure::of(rival));
+                    return self.expose_host(host, &Exposure::of(rival));
                 }
                 bodies.push((rival, body));
             }
@@ -118,21 +120,23 @@ impl Search<'_, '_> {
                 exposed.push((route, rival, by));
             }
         }
-        self.expose_routes(old, exposed);
+        self.expose_routes(host, old, exposed);
     }
 
-    /// Exposes some routes of the encoded `host`. Each comes with the virtual host and the route whose change exposes it.
+    /// Exposes some routes of `host`, whose old version is `encoded`. Each comes with the virtual host and the route whose change
+    /// exposes it.
     fn expose_routes<'r>(
         &mut self,
-        host: &[u8],
+        host: &Piece,
+        encoded: &[u8],
         exposed: impl IntoIterator<Item = (Route<'r>, &'r Piece, Route<'r>)>,
     ) {
         // The mirrors of a host receive the requests of each route, so they count with the first one.
         let mut message = Vec::new();
-        for mirror in protobuf::repeated(host, HOST_MIRRORS.1) {
+        for mirror in protobuf::repeated(encoded, HOST_MIRRORS.1) {
             wire::put_bytes(HOST_MIRRORS.1, mirror, &mut message);
         }
-        for (route, piece, by) in exposed {
+        for (index, (route, piece, by)) in exposed.into_iter().enumerate() {
             wire::put_bytes(ROUTES.1, route.0, &mut message);
             let body = std::mem::take(&mut message).into();
             let facts = self.change.references.facts(&VIRTUAL_HOST, &body);
@@ -140,8 +144,31 @@ impl Search<'_, '_> {
                 piece: piece.clone(),
                 route: Some(by.description()),
             };
+            if facts.may_choose_cluster() {
+                // A header or a plugin most likely selects a cluster that another route of the host names.
+                return self.expose_host(host, &cause);
+            }
             self.expose(OLD, facts.references().to_vec(), &cause);
+            if index == 0 {
+                self.expose_shared(host, Reference::is_mirror, &cause);
+            }
         }
+    }
+
+    /// Exposes all routes of a virtual host.
+    pub(super) fn expose_host(&mut self, host: &Piece, cause: &Exposure) {
+        self.expose_piece(host, cause);
+        self.expose_shared(host, |to| is_backend(to.target()), cause);
+    }
+
+    /// Exposes clusters that the route configuration of a host names for all its hosts: those of its mirrors and plugins.
+    fn expose_shared(&mut self, host: &Piece, is_used: fn(&Reference) -> bool, cause: &Exposure) {
+        let Some(routes) = self.change.container(host) else {
+            return;
+        };
+        let mut references = self.change.references_of(OLD, &Stop::Rest(routes));
+        references.retain(is_used);
+        self.expose(OLD, references, cause);
     }
 }
 

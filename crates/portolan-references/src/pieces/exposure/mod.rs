@@ -65,7 +65,8 @@ impl Pieces<'_> {
     /// The clusters and assignments that the new version changes the meaning of, each with the first change that does so.
     ///
     /// The result has the changed clusters, and each backend to which the old version sends a request that the new one may
-    /// reject. A route that only forwards requests elsewhere rejects none. Clusters that a route chooses at run time are unknown.
+    /// reject. A route that only forwards requests elsewhere rejects none. A route that chooses its cluster at run time counts as
+    /// using all clusters of its virtual host.
     #[must_use]
     pub fn exposed_backends(&self) -> BTreeMap<Piece, Exposure> {
         let mut search = Search {
@@ -131,6 +132,10 @@ impl Search<'_, '_> {
     fn compare_piece(&mut self, piece: &Piece) {
         if self.compare_routes(piece) {
             return;
+        }
+        let is_published_host = !self.change.hosts(piece)[OLD].is_empty();
+        if is_published_host {
+            return self.expose_host(piece, &Exposure::of(piece));
         }
         self.expose_piece(piece, &Exposure::of(piece));
         if piece.type_url == EXTENSION_CONFIG {

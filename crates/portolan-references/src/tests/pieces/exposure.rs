@@ -225,3 +225,49 @@ fn the_cause_names_the_changed_route() {
     ];
     assert_eq!(found, expected);
 }
+
+#[test]
+fn a_restricted_route_that_chooses_its_cluster_exposes_all_clusters_of_its_host() {
+    let named = forward("/x", "api");
+    for action in [
+        r#"cluster_header: "target""#,
+        r#"weighted_clusters { clusters { cluster_header: "target" } }"#,
+        r#"cluster_specifier_plugin: "chooser""#,
+    ] {
+        let chooser =
+            |rest: &str| route(r#"prefix: "/api""#, &format!("route {{ {action} }} {rest}"));
+        let old = shop(&[&named, &chooser("")]);
+        let blocked = shop(&[&block("/api/admin"), &named, &chooser("")]);
+        assert_eq!(exposed(&old, &blocked), "api", "{action}");
+        assert_eq!(
+            exposed(&old, &shop(&[&named, &chooser(OVERRIDE)])),
+            "api",
+            "{action}"
+        );
+        let unrelated = shop(&[&block("/blog"), &named, &chooser("")]);
+        assert_eq!(exposed(&old, &unrelated), "", "{action}");
+    }
+}
+
+#[test]
+fn the_mirror_of_a_route_configuration_is_exposed_with_any_of_its_routes() {
+    let mirror = r#"request_mirror_policies { cluster: "copy" }"#;
+    let [api, cart] = [forward("/api", "api"), forward("/cart", "cart")];
+    let mirrored = |fields: &[&str]| [table(&[mirror, &virtual_host("shop", "*", fields)])];
+    let old = mirrored(&[&api, &cart]);
+    assert_eq!(
+        exposed(&old, &mirrored(&[&block("/api/admin"), &api, &cart])),
+        "api copy"
+    );
+    assert_eq!(
+        exposed(&old, &mirrored(&[OVERRIDE, &api, &cart])),
+        "api cart copy"
+    );
+    assert_eq!(
+        exposed(
+            &old,
+            &mirrored(&[&forward("/blog", "missing"), &api, &cart])
+        ),
+        ""
+    );
+}
