@@ -172,6 +172,19 @@ fn a_secret_counts_if_connections_move_to_another_socket() {
 }
 
 #[test]
+fn only_a_trust_bundle_counts_for_connections_that_the_new_listener_refuses() {
+    let shop = chain(&["shop.test"], "site");
+    let blog = chain(&["blog.test"], "site");
+    let both = chain(&["shop.test", "blog.test"], "site");
+    let bundle = secret("validation_context { trusted_ca");
+    for old in [both, format!("{shop} {blog}")] {
+        let listener = || (LISTENER, "l", [old.clone(), shop.clone()]);
+        assert!(!uses(listener(), &renewal()), "{old}");
+        assert!(uses(listener(), &bundle), "{old}");
+    }
+}
+
+#[test]
 fn a_secret_counts_if_the_matcher_of_its_listener_changes() {
     let listener = |chain: &str, cluster| {
         let fields = tls_proxy("site", "", cluster);
