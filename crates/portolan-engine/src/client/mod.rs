@@ -6,7 +6,7 @@
 //! | the replies that it waits for | `pending_replies`, `early_replies`, `empty_replies`, `config_source_resends` |
 //! | the requests that it has yet to send | `expected_requests`, `first_requests`, `name_requests` |
 //! | responses without an ACK | `in_flight`, `response_names`, `read_progress`, `pacing` |
-//! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`, `repairs`, `confirmations`; the search for the invalid one: `suspects` |
+//! | NACKed resources | `nacked`, `nack_causes`, `nack_retry`, `repairs`, `corrections`, `confirmations`; the search for the invalid one: `suspects` |
 //! | ACKs that prove nothing | `false_acks`, `remembered_nack`; across servers: `nack_marks` |
 //! | the versions that a reconnecting client is trusted with | `reconnect`, `expected_reports` |
 //! | the resources that it keeps during lookups | `undecided` |
@@ -14,6 +14,7 @@
 
 mod config_source_resends;
 mod confirmations;
+mod corrections;
 mod delivered;
 mod early_replies;
 mod empty_replies;

@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use portolan_core::{Name, Version};
 
 use super::confirmations::Confirmations;
+use super::corrections::Corrections;
 use super::false_acks::FalseAcks;
 use super::nack_causes::NackCauses;
 use super::nack_retry::NackRetry;
-use super::repairs::Corrections;
 use super::substitutes::Substitutes;
 use super::suspects::Suspects;
 use crate::client::ResponseNames;

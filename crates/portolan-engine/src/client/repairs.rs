@@ -10,30 +10,11 @@
 //! Each repair needs a change of a NACKed resource. The NACK of a repair therefore causes no further one, and neither does the
 //! rotation of a valid secret.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use portolan_core::{Name, References, ResourceSet};
 
-use portolan_core::{Name, Reference, References, ResourceSet, TypeUrl};
-
+use super::corrections::Correction;
 use super::{Client, ReplyReason, TypeState};
 use crate::Nonce;
-
-/// The corrections that may concern the NACKed resources of one type, oldest first.
-pub(crate) type Corrections = VecDeque<Correction>;
-
-/// Secrets or extension configurations that the client has NACKed, and then ACKed in another version.
-#[derive(Clone, Debug)]
-pub(crate) struct Correction {
-    type_url: TypeUrl,
-    names: BTreeSet<Name>,
-    /// The ACKed response. The client has validated all later ones with the new versions.
-    nonce: Nonce,
-}
-
-impl Correction {
-    fn concerns(&self, reference: &Reference) -> bool {
-        *reference.target() == self.type_url && self.names.contains(reference.name())
-    }
-}
 
 impl Client {
     /// Passes the corrections of an ACKed response to the other types. Must run before the ACK changes the state of its type.
