@@ -9,7 +9,12 @@ pub(crate) const HOST_RESTRICTIONS: [At; 4] = [
     At("matcher", 21),
     At("route_specifiers", 26),
 ];
+
+/// The mirrors of a route configuration, a virtual host and a `RouteAction`, and the header by which one chooses its cluster.
+pub(crate) const SHARED_MIRRORS: At = At("request_mirror_policies", 13);
 pub(crate) const HOST_MIRRORS: At = At("request_mirror_policies", 22);
+pub(crate) const ROUTE_MIRRORS: At = At("request_mirror_policies", 30);
+pub(crate) const MIRROR_HEADER: At = At("cluster_header", 5);
 
 pub(crate) const ROUTE_MATCH: At = At("match", 1);
 pub(crate) const ROUTE_NAME: At = At("name", 14);
@@ -67,9 +72,12 @@ mod tests {
 
     #[test]
     fn the_fields_of_routing_match_the_schema() {
-        let messages: [(&str, &[At]); 8] = [
+        let messages: [(&str, &[At]); 11] = [
             ("VirtualHost", &HOST_RESTRICTIONS),
+            ("RouteConfiguration", &[SHARED_MIRRORS]),
             ("VirtualHost", &[HOST_MIRRORS]),
+            ("RouteAction", &[ROUTE_MIRRORS]),
+            ("RouteAction.RequestMirrorPolicy", &[MIRROR_HEADER]),
             ("Route", &[ROUTE_MATCH, ROUTE_NAME]),
             ("Route", &LOCAL_ACTIONS),
             ("Route", &ROUTE_OVERRIDES),

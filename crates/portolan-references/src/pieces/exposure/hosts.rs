@@ -13,8 +13,10 @@ use super::{Exposure, Search};
 use crate::pieces::claims::requests;
 use crate::pieces::paths::{Stop, is_backend};
 use crate::pieces::{NEW, OLD, Piece};
-use crate::schema::ROUTES;
-use crate::schema::routing::{HOST_MIRRORS, HOST_RESTRICTIONS};
+use crate::schema::routing::{
+    HOST_MIRRORS, HOST_RESTRICTIONS, MIRROR_HEADER, ROUTE_MIRRORS, SHARED_MIRRORS,
+};
+use crate::schema::{ROUTE_ACTION_FIELD, ROUTES};
 use crate::wire::{self, take};
 
 /// How a virtual host competes for the requests of another one.
@@ -144,15 +146,31 @@ impl Search<'_, '_> {
                 piece: piece.clone(),
                 route: Some(by.description()),
             };
-            if facts.may_choose_cluster() {
+            let is_first = index == 0;
+            let chooses_mirror = chooses_mirror(route.0, &[ROUTE_ACTION_FIELD.1, ROUTE_MIRRORS.1])
+                || (is_first && self.all_routes_choose_mirror(host, encoded));
+            if facts.may_choose_cluster() || chooses_mirror {
                 // A header or a plugin most likely selects a cluster that another route of the host names.
                 return self.expose_host(host, &cause);
             }
             self.expose(OLD, facts.references().to_vec(), &cause);
-            if index == 0 {
+            if is_first {
                 self.expose_shared(host, Reference::is_mirror, &cause);
             }
         }
+    }
+
+    /// Whether `host`, whose old version is `encoded`, or its route configuration has a mirror that chooses its cluster by a header.
+    fn all_routes_choose_mirror(&self, host: &Piece, encoded: &[u8]) -> bool {
+        if chooses_mirror(encoded, &[HOST_MIRRORS.1]) {
+            return true;
+        }
+        let Some(routes) = self.change.container(host) else {
+            return false;
+        };
+        let versions = self.change.divided(&routes);
+        let settings = versions[OLD].rest.as_deref().unwrap_or_default();
+        chooses_mirror(settings, &[SHARED_MIRRORS.1])
     }
 
     /// Exposes all routes of a virtual host.
@@ -170,6 +188,12 @@ impl Search<'_, '_> {
         references.retain(is_used);
         self.expose(OLD, references, cause);
     }
+}
+
+/// Whether one of the mirrors at this path of field numbers chooses its cluster by a header.
+fn chooses_mirror(message: &[u8], mirrors: &[u32]) -> bool {
+    let headers = wire::at(message, &[mirrors, &[MIRROR_HEADER.1]].concat());
+    !headers.is_ok_and(|headers| headers.is_empty())
 }
 
 /// Whether a rival can reject requests regardless of which route of the other host they match.

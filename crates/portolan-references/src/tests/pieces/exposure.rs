@@ -271,3 +271,20 @@ fn the_mirror_of_a_route_configuration_is_exposed_with_any_of_its_routes() {
         ""
     );
 }
+
+#[test]
+fn a_mirror_that_chooses_its_cluster_exposes_all_clusters_of_a_restricted_host() {
+    let mirror = r#"request_mirror_policies { cluster_header: "target" }"#;
+    for [of_table, of_host, of_route] in [[mirror, "", ""], ["", mirror, ""], ["", "", mirror]] {
+        let api = route(
+            r#"prefix: "/api""#,
+            &format!(r#"route {{ cluster: "api" {of_route} }}"#),
+        );
+        let with = |first: &str| {
+            let fields = [of_host, first, &api, &forward("/cart", "cart")];
+            [table(&[of_table, &virtual_host("shop", "*", &fields)])]
+        };
+        assert_eq!(exposed(&with(""), &with(&block("/api/admin"))), "api cart");
+        assert_eq!(exposed(&with(""), &with(&forward("/blog", "missing"))), "");
+    }
+}
