@@ -45,8 +45,10 @@ impl AccessLogService for AccessLog {
 fn line(entry: HttpAccessLogEntry) -> String {
     let request = entry.request.unwrap_or_default();
     let status = entry.response.and_then(|response| response.response_code);
+    // A query can contain tokens.
+    let path = request.path.split('?').next().unwrap_or_default();
     // The client chooses the host and the path, so they are escaped and cut.
-    let url = format!("{}{}", request.authority, request.path);
+    let url = format!("{}{path}", request.authority);
     let url: String = url.chars().take(200).collect();
     format!("{} {url:?}", status.unwrap_or_default())
 }

@@ -10,6 +10,8 @@
 //! curl -H 'host: shop.example' -H 'x-api-key: change-me' localhost:10000
 //! ```
 //!
+//! For a second replica, add its address to the file's `replicas`, and start the program again with `--listen`.
+//!
 //! The program prints a line for each request, and applies edits of the file within a second. `docs/guide/services.md`
 //! explains the design. To test it with a real Envoy:
 //!

@@ -33,12 +33,13 @@ impl Model {
         let json = tokio::task::spawn_blocking(|| std::fs::read(file)).await??;
         serde_json::from_slice(&json).map_err(|error| {
             // The error's own message can quote a key.
-            format!(
-                "invalid model at line {}, column {}",
-                error.line(),
-                error.column()
-            )
-            .into()
+            let cause = if error.is_data() {
+                "a missing or unknown field, or an invalid value"
+            } else {
+                "invalid JSON"
+            };
+            let (line, column) = (error.line(), error.column());
+            format!("invalid model at line {line}, column {column}: {cause}").into()
         })
     }
 }

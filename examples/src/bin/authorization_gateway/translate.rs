@@ -18,6 +18,9 @@ pub(crate) fn translate(
     _: &String,
     out: &mut SnapshotBuilder,
 ) -> Result<(), BoxError> {
+    if model.replicas.is_empty() {
+        return Err("the model lists no replicas, so no request could be authorized".into());
+    }
     // The health check takes a stopping replica out, however few replicas remain.
     let health = build::grpc_health_check().with_interval(Duration::from_millis(500));
     let services = build::static_cluster(SERVICES, model.replicas.iter().copied())
