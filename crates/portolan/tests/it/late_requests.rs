@@ -35,7 +35,7 @@ fn backend(name: &str, _: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxE
 fn group(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let mut routes = Vec::new();
     for name in model.get(SITE, "").unwrap().iter() {
-        model.include(BACKEND, *name);
+        model.include(BACKEND, name);
         routes.push(build::prefix_route(format!("/{name}"), *name));
     }
     let host = build::virtual_host("all", ["*"], routes);

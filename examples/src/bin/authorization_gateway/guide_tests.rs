@@ -103,7 +103,6 @@ struct Addresses {
     backend: SocketAddr,
 }
 
-#[expect(clippy::ptr_arg, reason = "the group key is a `String`")]
 fn translate(addresses: &Addresses, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let mut limit = build::global_rate_limit("gateway", SERVICES);
     limit.timeout = Some(build::duration(Duration::from_secs(1)));

@@ -12,7 +12,6 @@ const SERVICES: &str = "control-plane/services";
 /// The namespace of the route metadata that names a route's tenant.
 pub(crate) const METADATA: &str = "example.gateway";
 
-#[expect(clippy::ptr_arg, reason = "the group key is a `String`")]
 pub(crate) fn translate(
     model: &Model,
     _: &String,
