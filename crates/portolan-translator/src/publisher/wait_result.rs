@@ -15,7 +15,11 @@ pub type GroupWaitReport = GroupRollout;
 
 /// The older name of [`WaitReport`]. Prefer that name, because this type has nothing to do with steering's rollouts in steps.
 #[derive(Clone, Debug)]
-pub struct Rollout<G> {
+pub struct Rollout<G>(Outcomes<G>);
+
+/// The released `Rollout` is a tuple struct with one field.
+#[derive(Clone, Debug)]
+struct Outcomes<G> {
     groups: BTreeMap<G, GroupRollout>,
     missing_nodes: usize,
 }
@@ -57,28 +61,28 @@ pub enum WaitError {
 
 impl<G: GroupKey> Rollout<G> {
     pub(crate) fn new(groups: BTreeMap<G, GroupRollout>, missing_nodes: usize) -> Self {
-        Self {
+        Self(Outcomes {
             groups,
             missing_nodes,
-        }
+        })
     }
 
     /// How many more nodes [`WaitScope::with_min_nodes`](crate::WaitScope::with_min_nodes) required than were connected at the
     /// deadline. 0 if the wait reached its minimum; a node that leaves afterwards is [`Disconnected`](NodeOutcome::Disconnected).
     #[must_use]
     pub fn missing_nodes(&self) -> usize {
-        self.missing_nodes
+        self.0.missing_nodes
     }
 
     /// The progress in one group; `None` if the group had no nodes when the wait started.
     #[must_use]
     pub fn get(&self, group: &G) -> Option<&GroupRollout> {
-        self.groups.get(group)
+        self.0.groups.get(group)
     }
 
     /// The progress in each group, sorted by group.
     pub fn groups(&self) -> impl Iterator<Item = (&G, &GroupRollout)> {
-        self.groups.iter()
+        self.0.groups.iter()
     }
 
     /// The outcome for each node, sorted by group and node id.
@@ -87,7 +91,7 @@ impl<G: GroupKey> Rollout<G> {
             let nodes = GroupRollout::nodes(result);
             nodes.map(move |(node, outcome)| (group, node, outcome))
         };
-        self.groups.iter().flat_map(of_group)
+        self.0.groups.iter().flat_map(of_group)
     }
 
     /// The groups for which the loop did not publish the model before the deadline.
@@ -102,7 +106,7 @@ impl<G: GroupKey> Rollout<G> {
     /// [missing](Self::missing_nodes). Without a minimum, also true if there were no nodes.
     #[must_use]
     pub fn is_accepted(&self) -> bool {
-        self.missing_nodes == 0
+        self.0.missing_nodes == 0
             && self.not_published().next().is_none()
             && self.nodes().all(|(_, _, outcome)| outcome.is_accepted())
     }
