@@ -159,7 +159,8 @@ impl Referrers {
                 continue;
             }
             for reference in references.iter().filter(|to| is_followed(to)) {
-                let (url, name) = (reference.target(), reference.name());
+                let url = reference.target();
+                let name = reference.name();
                 if is_subscribed(types, url, name) {
                     continue;
                 }

@@ -45,7 +45,7 @@ pub(super) fn has_abandoned_endpoints<Peers: Iterator<Item = Snapshot>>(
     let (Some(own), Some(newest)) = (start.set(&ENDPOINT), newest.set(&ENDPOINT)) else {
         return false;
     };
-    let frozen = Vec::from_iter(own.iter().filter(|it| has_other_endpoints(newest, it)));
+    let frozen = Vec::from_iter(own.iter().filter(|kept| has_other_endpoints(newest, kept)));
     if frozen.is_empty() {
         return false;
     }
@@ -54,7 +54,7 @@ pub(super) fn has_abandoned_endpoints<Peers: Iterator<Item = Snapshot>>(
     for peer in peers() {
         if let Some(theirs) = peer.set(&ENDPOINT)
             && compared.insert(theirs.id())
-            && frozen.iter().any(|it| has_other_endpoints(theirs, it))
+            && frozen.iter().any(|kept| has_other_endpoints(theirs, kept))
         {
             return true;
         }

@@ -306,7 +306,7 @@ fn c196_rotating_secrets_do_not_re_send_an_invalid_resource() {
         publish(&source, &mut pair, [secret("other").revision(2)]);
         assert_eq!(pair.client.nacks, 1, "{}", pair.transcript());
 
-        // A correction of its own secret is worth one attempt.
+        // Correcting the secret that it uses causes one re-send.
         publish(&source, &mut pair, [secret("s").bad()]);
         for revision in 10..20 {
             publish(&source, &mut pair, [secret("s").revision(revision)]);
