@@ -1,12 +1,13 @@
+mod previous_stream;
+
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{Name, Publication, Selection, Snapshot, TypeUrl, View};
 
-use crate::client::{
-    Client, ExpectedReports, FEW_CLAIMS, Fit, ReplyReason, SentConfirmation, TypeState,
-};
+use self::previous_stream::{Effect, PreviousStream};
+use crate::client::{Client, FEW_CLAIMS, Fit, ReplyReason, SentConfirmation, TypeState};
 use crate::response::{Claims, PostponedTurn, Turns};
 use crate::transition::{Claim, Planner};
 use crate::{
@@ -63,10 +64,7 @@ pub struct Session {
     planner: Planner,
     turns: Turns,
     postponed_turn: PostponedTurn,
-    /// The versions with which the client of the previous stream can start this one.
-    expected: ExpectedReports,
-    /// Whether the client has reported one of these versions, and no other.
-    is_same_process: bool,
+    previous_stream: PreviousStream,
     failed: Option<ProtocolError>,
 }
 
@@ -79,8 +77,7 @@ impl Session {
             client: Client::new(variant, scope, config),
             turns: Turns::default(),
             postponed_turn: PostponedTurn::default(),
-            expected: ExpectedReports::default(),
-            is_same_process: false,
+            previous_stream: PreviousStream::default(),
             failed: None,
         }
     }
@@ -108,7 +105,7 @@ impl Session {
         let all = &mut self.client.unacked;
         all.extend(unacked);
         if let Some(first) = all.first_mut() {
-            self.expected = core::mem::take(&mut first.expected);
+            self.previous_stream.expected = core::mem::take(&mut first.expected);
         }
         self.planner
             .restore_routes(all.iter().find_map(|entry| entry.routes.clone()));
@@ -127,7 +124,9 @@ impl Session {
         let clocks = self.planner.clocks(&self.client.types, read);
         let mut all = self.client.unacked(routes.as_ref(), clocks);
         if !all.is_empty() {
-            all[0].expected = self.client.expected_reports(&self.expected, &all);
+            all[0].expected = self
+                .client
+                .expected_reports(&self.previous_stream.expected, &all);
         }
         all
     }
@@ -164,8 +163,9 @@ impl Session {
         }
         self.postponed_turn
             .note_request(&request, &mut self.client, &self.planner);
-        match self.expected.compare(&self.client.types, &request) {
-            Fit::Confirms => self.is_same_process = true,
+        let expected = &self.previous_stream.expected;
+        match expected.compare(&self.client.types, &request) {
+            Fit::Confirms => self.previous_stream.is_same_process = true,
             Fit::Contradicts => self.forget_previous_stream(),
             Fit::Open => {}
         }
@@ -179,73 +179,42 @@ impl Session {
         if let Some((at, claim)) = new_type {
             let first_requests = &mut self.client.expected_requests.first;
             first_requests.note_request(self.client.types[at].url(), claim != Claim::Nothing);
-            let claim = self.correct_claim(at, claim);
-            self.planner.add_type(&self.client.types[at], claim);
+            self.add_type(at, claim);
         }
         Ok(())
     }
 
+    /// Passes a type to the planner after its first request. `at` is its place in the client's types.
+    fn add_type(&mut self, at: usize, claim: Claim) {
+        let state = &self.client.types[at];
+        let mut entries = self.client.unacked.iter();
+        let unacked = entries.find(|entry| entry.type_url() == state.url());
+        let delayed_removals = self.planner.restored_removals(state.url());
+        let correction = self
+            .previous_stream
+            .correct(claim, state, unacked, delayed_removals);
+        for effect in correction.effects {
+            let state = &mut self.client.types[at];
+            match effect {
+                Effect::ForgetPreviousStream => self.forget_previous_stream(),
+                Effect::RestoreRememberedNacks => self.client.restore_remembered_nacks(at),
+                Effect::AssumeClaim(name) => state.delivered.assume_claim(&name),
+                Effect::RememberPartialUpdate => state.nacked.applied = Some("".into()),
+                Effect::ForgetPermittedRoutes => self.planner.restore_routes(None),
+                Effect::NoteEarlierNack => self.planner.note_earlier_nack(),
+            }
+        }
+        self.planner
+            .add_type(&self.client.types[at], correction.claim);
+    }
+
     /// Continues as if the client came from another replica, except that the unACKed resources are still re-sent.
     fn forget_previous_stream(&mut self) {
-        self.expected = ExpectedReports::default();
-        self.is_same_process = false;
+        self.previous_stream = PreviousStream::default();
         for unacked in &mut self.client.unacked {
             unacked.mark_outdated();
         }
         self.planner.forget_previous_stream();
-    }
-
-    /// A SotW client reports the version that it ACKed last, but applies the valid clusters and listeners of a NACKed response.
-    /// A transition from the reported version would delete them, or restore removed ones.
-    fn correct_claim(&mut self, at: usize, claim: Claim) -> Claim {
-        let is_cluster = self.client.types[at].resource_type.resent_child().is_some();
-        if claim == Claim::Nothing && is_cluster {
-            // The client may be a new process, even if it had no version on the previous stream either.
-            self.forget_previous_stream();
-        } else if claim == Claim::Nothing && self.is_same_process {
-            // Envoy has NACKed the first response of this type, and would ACK the same bytes now.
-            self.client.restore_remembered_nacks(at);
-        }
-        let state = &mut self.client.types[at];
-        if !state.subscription.is_wildcard() {
-            return claim;
-        }
-        if claim == Claim::Versions {
-            // A delta client does not list the valid resources of a NACKed response.
-            for name in self.planner.restored_removals(&state.url().clone()) {
-                state.delivered.assume_claim(name);
-            }
-        }
-        let mut entries = self.client.unacked.iter();
-        let Some(unacked) = entries.find(|entry| entry.type_url() == state.url()) else {
-            return claim;
-        };
-        let applied = unacked.applied(&claim);
-        if applied.is_some() {
-            // The next stream has to know it too, if this one ends without an ACK.
-            state.nacked.applied = Some("".into());
-        }
-        if is_cluster {
-            return applied.unwrap_or(claim);
-        }
-        if matches!(&claim, Claim::Version(version) if !unacked.trusts_response(version)) {
-            // The permitted routes belong to listeners that the client did not receive.
-            self.planner.restore_routes(None);
-        }
-        if !unacked.may_be_nacked() {
-            return claim;
-        }
-        self.planner.note_earlier_nack();
-        if state.is_full_state() {
-            return Claim::Unknown;
-        }
-        if state.subscription.variant() == Variant::Delta {
-            // The client does not list a resource that only a NACKed response added, so it would never get the removal.
-            for name in unacked.possibly_applied() {
-                state.delivered.assume_claim(name);
-            }
-        }
-        claim
     }
 
     /// Handles a wake-up of the view, which may have a new publication.
