@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use portolan_core::REDACTED;
 use portolan_resources::keys::without_keys;
 
+use crate::explanation::WayStep;
 use crate::model::path::unescape;
 use crate::{Explanation, HttpRequest};
 
@@ -120,8 +121,21 @@ impl RequestKeys {
     }
 
     pub(crate) fn remove_from_request(&self, request: &mut HttpRequest) {
-        self.remove_from(&mut request.target);
-        for (name, value) in &mut request.headers {
+        // These patterns have no `..`, so that the compiler asks whether a new field can contain a secret.
+        let HttpRequest {
+            target,
+            headers,
+            // These select a listener, a filter chain or a virtual host, or are fixed words.
+            method: _,
+            is_tls: _,
+            host: _,
+            url_port: _,
+            to_address: _,
+            to_port: _,
+            assumed_protocol: _,
+        } = request;
+        self.remove_from(target);
+        for (name, value) in headers {
             self.remove_from(value);
             if name == "cookie" {
                 *value = without_credentials(value);
@@ -132,19 +146,51 @@ impl RequestKeys {
     }
 
     pub(crate) fn remove_from_explanation(&self, explanation: &mut Explanation) {
-        let parts = [
-            &mut explanation.reason,
-            &mut explanation.location,
-            &mut explanation.path,
-            &mut explanation.authority,
-        ];
-        for text in parts.into_iter().flatten() {
+        let Explanation {
+            reason,
+            location,
+            path,
+            authority,
+            steps,
+            otherwise,
+            // Names and addresses from the configuration, which no part of the request can enter.
+            listener: _,
+            filter_chain: _,
+            connection_filters: _,
+            virtual_host: _,
+            route: _,
+            filters: _,
+            http_filters: _,
+            harmless_filters: _,
+            doubted_filters: _,
+            endpoints: _,
+            // A route with `cluster_header` takes a name from the request, but it is listed only if the cluster exists.
+            clusters: _,
+            shares: _,
+            // No text.
+            outcome: _,
+            status: _,
+            is_denied: _,
+            ends_tls: _,
+            is_tcp: _,
+            missing_share: _,
+            // Digests and encoded messages for the comparison. They are not serialized.
+            settings: _,
+            inputs: _,
+        } = explanation;
+        for text in [reason, location, path, authority].into_iter().flatten() {
             self.remove_from(text);
         }
-        for step in &mut explanation.steps {
-            self.remove_from(&mut step.text);
+        for step in steps {
+            let WayStep {
+                text,
+                label: _,
+                code: _,
+                source: _,
+            } = step;
+            self.remove_from(text);
         }
-        if let Some(otherwise) = &mut explanation.otherwise {
+        if let Some(otherwise) = otherwise {
             self.remove_from_explanation(otherwise);
         }
     }

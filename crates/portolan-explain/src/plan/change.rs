@@ -214,11 +214,24 @@ impl RequestChange {
         for side in self.sides() {
             keys.add_those_of_route(side.assumed());
         }
-        keys.remove_from_request(&mut self.request);
-        keys.remove_from(&mut self.summary);
-        keys.remove_from(&mut self.effect);
-        keys.remove_from_explanation(&mut self.before);
-        keys.remove_from_explanation(&mut self.after);
+        // Without `..`, the compiler asks whether a new field can contain a secret.
+        let Self {
+            request,
+            summary,
+            effect,
+            before,
+            after,
+            kind: _,
+            filter_edits: _,
+            settings: _,
+            is_incidental: _,
+            has_same_error: _,
+        } = self;
+        keys.remove_from_request(request);
+        keys.remove_from(summary);
+        keys.remove_from(effect);
+        keys.remove_from_explanation(before);
+        keys.remove_from_explanation(after);
     }
 
     /// The kind.
