@@ -19,18 +19,38 @@ pub(super) struct Mux {
 struct TypeMux {
     url: TypeUrl,
     names: BTreeSet<Name>,
-    /// SotW: the last accepted version.
-    version: String,
     /// The nonce last received on this stream.
     nonce: String,
-    /// Delta: the accepted versions, by name.
-    accepted: BTreeMap<Name, Version>,
-    error: Option<ErrorDetail>,
-    paused: bool,
-    /// ACKs and NACKs that wait for the end of the pause.
-    withheld: Vec<Request>,
-    /// The first request of this stream is sent when the pause ends.
-    needs_first_request: bool,
+    accepted: Accepted,
+    flow: Flow,
+}
+
+/// The client's record of the responses that it has answered.
+#[derive(Debug)]
+enum Accepted {
+    Sotw {
+        /// The last ACKed version.
+        version: String,
+        /// The error of the last response on this stream, if the client NACKed it.
+        error: Option<ErrorDetail>,
+    },
+    Delta {
+        versions: BTreeMap<Name, Version>,
+    },
+}
+
+/// Whether the answers of a type are sent. A change of the subscription is sent in each state.
+#[derive(Debug)]
+enum Flow {
+    Open,
+    /// The ACKs and NACKs wait for the end of the pause.
+    Paused {
+        withheld: Vec<Request>,
+    },
+    /// The stream started during the pause, so its first request waits too.
+    PausedBeforeFirstRequest {
+        withheld: Vec<Request>,
+    },
 }
 
 impl Mux {
@@ -72,9 +92,8 @@ impl Mux {
     /// for types with a legacy wildcard.
     pub(super) fn subscribe(&mut self, url: &TypeUrl, names: BTreeSet<Name>) -> bool {
         let Some(at) = self.types.iter().position(|t| t.url == *url) else {
-            let mut state = TypeMux::new(url.clone());
-            state.names = names;
-            self.out.push_back(state.first(self.variant));
+            let state = TypeMux::new(url.clone(), names, self.variant);
+            self.out.push_back(state.first_request());
             self.types.push(state);
             return true;
         };
@@ -82,22 +101,17 @@ impl Mux {
         if state.names == names {
             return false;
         }
-        let request = match self.variant {
-            Variant::Sotw => {
-                state.names = names;
-                state.sotw(self.sticky_errors)
+        let previous = std::mem::replace(&mut state.names, names);
+        let mut request = state.request(self.sticky_errors);
+        if let (Request::Delta(request), Accepted::Delta { versions }) =
+            (&mut request, &mut state.accepted)
+        {
+            request.subscribe = bytes(state.names.difference(&previous));
+            request.unsubscribe = bytes(previous.difference(&state.names));
+            for name in previous.difference(&state.names) {
+                versions.remove(name);
             }
-            _ => {
-                let mut request = state.delta();
-                request.subscribe = bytes(names.difference(&state.names));
-                request.unsubscribe = bytes(state.names.difference(&names));
-                for name in state.names.difference(&names) {
-                    state.accepted.remove(name);
-                }
-                state.names = names;
-                request.into()
-            }
-        };
+        }
         self.out.push_back(request);
         true
     }
@@ -105,52 +119,40 @@ impl Mux {
     /// Repeats the SotW request of a type.
     pub(super) fn repeat(&mut self, url: &TypeUrl) {
         if let Some(state) = self.types.iter().find(|t| t.url == *url) {
-            self.out.push_back(state.sotw(self.sticky_errors));
+            self.out.push_back(state.request(self.sticky_errors));
         }
     }
 
     /// Answers a response with an ACK or NACK. Returns `false` if the client never requested the type.
     pub(super) fn answer(&mut self, response: &Response, error: Option<ErrorDetail>) -> bool {
-        let sticky = self.sticky_errors;
         let found = self.types.iter_mut().find(|t| t.url == response.type_url);
         let Some(state) = found else {
             return false;
         };
-        state.nonce = response.nonce.to_string();
-        state.error.clone_from(&error);
-        if error.is_none() {
-            state.record_accepted(response);
-        }
-        let request = match self.variant {
-            Variant::Sotw => {
-                let mut request = state.sotw_request(sticky);
-                request.error = error;
-                if self.late_errors
-                    && request.error.is_none()
-                    && let Some(Request::Sotw(unsent)) = state.withheld.last()
-                {
-                    request.error.clone_from(&unsent.error);
-                }
-                request.into()
-            }
-            _ => {
-                let mut request = state.delta();
-                request.nonce.clone_from(&state.nonce);
-                request.error = error;
-                request.into()
-            }
+        let mut request = state.answer(response, error);
+        let Some(withheld) = state.flow.withheld() else {
+            self.out.push_back(request);
+            return true;
         };
-        match state.paused {
-            true => state.withheld.push(request),
-            false => self.out.push_back(request),
+        if self.late_errors
+            && let Request::Sotw(request) = &mut request
+            && request.error.is_none()
+            && let Some(Request::Sotw(unsent)) = withheld.last()
+        {
+            request.error.clone_from(&unsent.error);
         }
+        withheld.push(request);
         true
     }
 
-    /// Withholds the requests for a type.
+    /// Withholds the answers for a type.
     pub(super) fn pause(&mut self, url: &TypeUrl) {
-        if let Some(state) = self.types.iter_mut().find(|t| t.url == *url) {
-            state.paused = true;
+        if let Some(state) = self.types.iter_mut().find(|t| t.url == *url)
+            && matches!(state.flow, Flow::Open)
+        {
+            state.flow = Flow::Paused {
+                withheld: Vec::new(),
+            };
         }
     }
 
@@ -159,15 +161,19 @@ impl Mux {
         let Some(state) = self.types.iter_mut().find(|t| t.url == *url) else {
             return;
         };
-        state.paused = false;
-        if std::mem::take(&mut state.needs_first_request) {
-            self.out.push_back(state.first(self.variant));
-        }
-        let mut withheld = std::mem::take(&mut state.withheld);
+        let mut withheld = match std::mem::replace(&mut state.flow, Flow::Open) {
+            Flow::Open => return,
+            Flow::Paused { withheld } => withheld,
+            Flow::PausedBeforeFirstRequest { withheld } => {
+                self.out.push_back(state.first_request());
+                withheld
+            }
+        };
         if self.variant == Variant::Sotw {
-            withheld.drain(..withheld.len().saturating_sub(1));
+            self.out.extend(withheld.pop());
+        } else {
+            self.out.extend(withheld);
         }
-        self.out.extend(withheld);
     }
 
     /// Starts over on a new stream, with the types in the order of their first requests, or in reverse order.
@@ -175,78 +181,130 @@ impl Mux {
         self.out.clear();
         for state in &mut self.types {
             state.nonce.clear();
-            state.error = None;
-            state.withheld.clear();
-            state.needs_first_request = state.paused;
-            if !state.paused {
-                let request = state.first(self.variant);
-                match reversed {
-                    true => self.out.push_front(request),
-                    false => self.out.push_back(request),
-                }
+            if let Accepted::Sotw { error, .. } = &mut state.accepted {
+                *error = None;
+            }
+            if !matches!(state.flow, Flow::Open) {
+                state.flow = Flow::PausedBeforeFirstRequest {
+                    withheld: Vec::new(),
+                };
+            } else if reversed {
+                self.out.push_front(state.first_request());
+            } else {
+                self.out.push_back(state.first_request());
             }
         }
     }
 }
 
 impl TypeMux {
-    fn new(url: TypeUrl) -> Self {
+    fn new(url: TypeUrl, names: BTreeSet<Name>, variant: Variant) -> Self {
+        let accepted = if variant == Variant::Sotw {
+            Accepted::Sotw {
+                version: String::new(),
+                error: None,
+            }
+        } else {
+            Accepted::Delta {
+                versions: BTreeMap::new(),
+            }
+        };
         Self {
             url,
-            names: BTreeSet::new(),
-            version: String::new(),
+            names,
             nonce: String::new(),
-            accepted: BTreeMap::new(),
-            error: None,
-            paused: false,
-            withheld: Vec::new(),
-            needs_first_request: false,
+            accepted,
+            flow: Flow::Open,
         }
     }
 
-    fn record_accepted(&mut self, response: &Response) {
-        self.version = response.version.as_str().to_owned();
-        for resource in response.resources.iter() {
-            let (name, version) = (resource.name(), resource.version());
-            self.accepted.insert(name.clone(), version.clone());
+    /// Records a response, and returns its ACK, or its NACK if there is an error.
+    fn answer(&mut self, response: &Response, error: Option<ErrorDetail>) -> Request {
+        self.nonce = response.nonce.to_string();
+        if error.is_none() {
+            self.accepted.record(response);
         }
-        for name in &response.removed {
-            self.accepted.remove(name);
+        match &mut self.accepted {
+            Accepted::Sotw {
+                error: last_error, ..
+            } => {
+                *last_error = error;
+                let includes_error = true;
+                self.request(includes_error)
+            }
+            Accepted::Delta { .. } => {
+                let mut request = self.empty_delta_request();
+                request.nonce.clone_from(&self.nonce);
+                request.error = error;
+                request.into()
+            }
         }
     }
 
     /// The first request of a stream.
-    fn first(&self, variant: Variant) -> Request {
-        if variant == Variant::Sotw {
-            return self.sotw(false);
-        }
-        let mut request = self.delta();
+    fn first_request(&self) -> Request {
+        let Accepted::Delta { versions } = &self.accepted else {
+            let includes_error = false;
+            return self.request(includes_error);
+        };
+        let mut request = self.empty_delta_request();
         request.subscribe = bytes(self.names.iter());
-        let accepted = self.accepted.iter();
-        request.initial_versions = accepted
+        request.initial_versions = versions
+            .iter()
             .map(|(name, version)| (text(name.as_str()), text(version.as_str())))
             .collect();
         request.into()
     }
 
-    fn sotw(&self, sticky_errors: bool) -> Request {
-        self.sotw_request(sticky_errors).into()
-    }
-
-    fn sotw_request(&self, sticky_errors: bool) -> SotwRequest {
+    /// A request that changes nothing. In SotW it repeats the whole state, and in delta it is empty.
+    fn request(&self, includes_error: bool) -> Request {
+        let Accepted::Sotw { version, error } = &self.accepted else {
+            return self.empty_delta_request().into();
+        };
         let mut request = SotwRequest::default();
         request.type_url = self.url.to_string();
         request.names = bytes(self.names.iter());
-        request.version.clone_from(&self.version);
+        request.version.clone_from(version);
         request.nonce.clone_from(&self.nonce);
-        request.error = self.error.clone().filter(|_| sticky_errors);
-        request
+        if includes_error {
+            request.error.clone_from(error);
+        }
+        request.into()
     }
 
-    fn delta(&self) -> DeltaRequest {
+    fn empty_delta_request(&self) -> DeltaRequest {
         let mut request = DeltaRequest::default();
         request.type_url = self.url.to_string();
         request
+    }
+}
+
+impl Accepted {
+    /// Records a response that the client ACKs.
+    fn record(&mut self, response: &Response) {
+        match self {
+            Self::Sotw { version, .. } => response.version.as_str().clone_into(version),
+            Self::Delta { versions } => {
+                for resource in response.resources.iter() {
+                    versions.insert(resource.name().clone(), resource.version().clone());
+                }
+                for name in &response.removed {
+                    versions.remove(name);
+                }
+            }
+        }
+    }
+}
+
+impl Flow {
+    /// The answers that wait, or `None` if the type is not paused.
+    fn withheld(&mut self) -> Option<&mut Vec<Request>> {
+        match self {
+            Self::Open => None,
+            Self::Paused { withheld } | Self::PausedBeforeFirstRequest { withheld } => {
+                Some(withheld)
+            }
+        }
     }
 }
 
