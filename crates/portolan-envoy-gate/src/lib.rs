@@ -108,7 +108,8 @@ impl EnvoyGate {
         Ok(Self::new(binary))
     }
 
-    /// The deadline for a verdict, including the search for the invalid resource. Default: 30 seconds.
+    /// The deadline for a verdict, including the search for the invalid resource. Default: 30 seconds, but the publish
+    /// loop's deadline of 10 s includes the gates. For a slow Envoy, raise `PublishLoopBuilder::with_deadline` too.
     #[must_use]
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;

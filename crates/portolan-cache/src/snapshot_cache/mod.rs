@@ -143,7 +143,8 @@ impl<H: NodeHash> SnapshotCache<H> {
     }
 
     /// Sets how many publications a group stores, including the current one, and the clock for their times. Default: 1,
-    /// without a time. You can compare them or publish one again, see [`SnapshotCacheWriter::publications`].
+    /// without a time, or 8 with their times in a `ControlPlane`. You can compare them or publish one again, see
+    /// [`SnapshotCacheWriter::publications`].
     ///
     /// With more than 1, a group also stores as many of the last publications that changed its clusters, listeners, routes or
     /// extensions. Changes of endpoints therefore do not push them out of the history on the fleet page.

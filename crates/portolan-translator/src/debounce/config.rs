@@ -25,7 +25,8 @@ pub(super) struct Timing {
 }
 
 impl DebounceConfig {
-    /// Sets the quiet period. Default: 100 ms, which covers the burst of events of one deployment or one applied file.
+    /// Sets the quiet period. Default: 100 ms, or 10 ms for an awaited `publish` unless you call `with_debounce`. The longer
+    /// time covers the burst of events of one deployment or one applied file.
     #[must_use]
     pub fn with_quiet(mut self, quiet: Duration) -> Self {
         self.config.quiet = quiet;
