@@ -19,7 +19,7 @@ use std::sync::Arc;
 use portolan_core::GroupKey;
 
 use crate::report::error_text::with_causes;
-use crate::{DeletionId, GateError, Revision};
+use crate::{DeletionId, GateError, Revision, consistency};
 
 /// The last accepted model, and the last result of each group for which the loop has published a snapshot.
 ///
@@ -219,7 +219,8 @@ impl Denial {
             return Self::Deletion(id);
         }
         let mut hasher = DefaultHasher::new();
-        with_causes(error).hash(&mut hasher);
+        let text = consistency::comparable_text(error).unwrap_or_else(|| with_causes(error));
+        text.hash(&mut hasher);
         Self::Error(hasher.finish())
     }
 }

@@ -62,6 +62,10 @@ pub(crate) fn summary(_: &GateError) -> Option<String> {
     None
 }
 
+pub(crate) fn comparable_text(_: &GateError) -> Option<String> {
+    None
+}
+
 pub(crate) fn denied_resources(_: &GateError) -> Vec<Objection> {
     Vec::new()
 }

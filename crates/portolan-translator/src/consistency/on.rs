@@ -153,6 +153,15 @@ pub(crate) fn summary(error: &GateError) -> Option<String> {
     Some(first_reasons(&findings, report.total()))
 }
 
+/// The content of the error's message, if the checks caused it. It omits the names of filter chains, virtual hosts and routes,
+/// because groups with the same mistake can name them after their own pod.
+pub(crate) fn comparable_text(error: &GateError) -> Option<String> {
+    let Inconsistent(report) = error.reason().downcast_ref()?;
+    let first = report.findings().first()?;
+    let field = (first.type_url(), first.name(), first.path(), first.value());
+    Some(format!("{field:?} {} {}", first.reason(), report.total()))
+}
+
 /// Withholds the resources that the checks denied. Returns whether the selection had any of them.
 pub(crate) fn withhold_denied(error: &GateError, selection: &mut Selection<'_>) -> bool {
     let Some(Inconsistent(report)) = error.reason().downcast_ref() else {

@@ -6,7 +6,7 @@ use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan::prelude::*;
 use portolan::resources::TypedResource;
 
-use super::bed::{Model, Plane, address, builder, denied, host, start};
+use super::bed::{Model, Plane, address, builder, denied, host, start, translate};
 
 const FORMER: u16 = 1000;
 const CURRENT: u16 = 2000;
@@ -72,6 +72,24 @@ async fn a_service_that_is_scaled_to_zero_stops_no_new_group() {
     denied(&plane, mistaken(CURRENT)).await;
     denied(&plane, mistaken(CURRENT).with_endpoints("s0", [])).await;
     assert!(join(&plane, "second").await.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_starts_although_the_mistake_is_in_a_host_with_its_own_name() {
+    fn per_pod(model: &Model, pod: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+        translate(model, pod, out)?;
+        out.add(&build::http_listener("inbound", address(82), "inbound"))?
+            .add(&build::route_configuration("inbound", [host(pod, "s1")]))?;
+        Ok(())
+    }
+
+    let builder = ControlPlane::builder(NodeId::default(), per_pod).with_checks(Checks::strict());
+    let plane = start(builder, Model::services(2, FORMER)).await;
+    let without_s1 = Model::services(1, FORMER).with_endpoints("s1", [FORMER]);
+    let report = denied(&plane, without_s1).await;
+    let error = report.outcome.to_string();
+    assert!(error.contains(r#"virtual host "edge""#), "{error}");
+    assert_eq!(port_of_new_pod(&plane, "second").await, Some(FORMER));
 }
 
 fn with_database(model: Model) -> Model {
