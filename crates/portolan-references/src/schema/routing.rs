@@ -16,6 +16,9 @@ pub(crate) const HOST_MIRRORS: At = At("request_mirror_policies", 22);
 pub(crate) const ROUTE_MIRRORS: At = At("request_mirror_policies", 30);
 pub(crate) const MIRROR_HEADER: At = At("cluster_header", 5);
 
+/// The plugins of a route configuration, by which its routes can choose their cluster.
+pub(crate) const SHARED_PLUGINS: At = At("cluster_specifier_plugins", 12);
+
 pub(crate) const ROUTE_MATCH: At = At("match", 1);
 pub(crate) const ROUTE_NAME: At = At("name", 14);
 
@@ -74,7 +77,7 @@ mod tests {
     fn the_fields_of_routing_match_the_schema() {
         let messages: [(&str, &[At]); 11] = [
             ("VirtualHost", &HOST_RESTRICTIONS),
-            ("RouteConfiguration", &[SHARED_MIRRORS]),
+            ("RouteConfiguration", &[SHARED_MIRRORS, SHARED_PLUGINS]),
             ("VirtualHost", &[HOST_MIRRORS]),
             ("RouteAction", &[ROUTE_MIRRORS]),
             ("RouteAction.RequestMirrorPolicy", &[MIRROR_HEADER]),

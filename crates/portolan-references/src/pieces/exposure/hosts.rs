@@ -11,10 +11,10 @@ use super::order::{self, Front};
 use super::route::Route;
 use super::{Exposure, Search};
 use crate::pieces::claims::requests;
-use crate::pieces::paths::{Stop, is_backend};
+use crate::pieces::paths::Stop;
 use crate::pieces::{NEW, OLD, Piece};
 use crate::schema::routing::{
-    HOST_MIRRORS, HOST_RESTRICTIONS, MIRROR_HEADER, ROUTE_MIRRORS, SHARED_MIRRORS,
+    HOST_MIRRORS, HOST_RESTRICTIONS, MIRROR_HEADER, ROUTE_MIRRORS, SHARED_MIRRORS, SHARED_PLUGINS,
 };
 use crate::schema::{ROUTE_ACTION_FIELD, ROUTES};
 use crate::wire::{self, take};
@@ -176,10 +176,20 @@ impl Search<'_, '_> {
     /// Exposes all routes of a virtual host.
     pub(super) fn expose_host(&mut self, host: &Piece, cause: &Exposure) {
         self.expose_piece(host, cause);
-        self.expose_shared(host, |to| is_backend(to.target()), cause);
+        self.expose_shared(host, Reference::is_mirror, cause);
+        let chooses_cluster = |old: &Bytes| {
+            let facts = self.change.references.facts(&VIRTUAL_HOST, old);
+            facts.may_choose_cluster()
+        };
+        if self.change.hosts(host)[OLD].iter().any(chooses_cluster) {
+            let is_of_plugin = |to: &Reference| to.path().starts_with(SHARED_PLUGINS.0);
+            self.expose_shared(host, is_of_plugin, cause);
+        }
     }
 
     /// Exposes clusters that the route configuration of a host names for all its hosts: those of its mirrors and plugins.
+    ///
+    /// The services of its filters, such as an authorization server, are not exposed, because all other hosts need them too.
     fn expose_shared(&mut self, host: &Piece, is_used: fn(&Reference) -> bool, cause: &Exposure) {
         let Some(routes) = self.change.container(host) else {
             return;

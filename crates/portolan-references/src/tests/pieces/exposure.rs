@@ -288,3 +288,29 @@ fn a_mirror_that_chooses_its_cluster_exposes_all_clusters_of_a_restricted_host()
         assert_eq!(exposed(&with(""), &with(&forward("/blog", "missing"))), "");
     }
 }
+
+#[test]
+fn a_changed_host_exposes_no_shared_cluster_that_its_routes_cannot_choose() {
+    let shared = r#"
+        typed_per_filter_config { key: "z" value {
+            [@http.ext_authz.v3.ExtAuthzPerRoute] { check_settings { @GRPC } }
+        } }
+        cluster_specifier_plugins { extension { name: "chooser" typed_config {
+            [type.googleapis.com/envoy.extensions.router.cluster_specifiers.lua.v3.LuaConfig] {
+                default_cluster: "chosen"
+            }
+        } } }"#;
+    let chooser = route(
+        r#"prefix: "/""#,
+        r#"route { cluster_specifier_plugin: "chooser" }"#,
+    );
+    for (only_route, expected) in [(forward("/", "web"), "web"), (chooser, "chosen")] {
+        let with = |domain| {
+            [table(&[
+                shared,
+                &virtual_host("shop", domain, &[&only_route]),
+            ])]
+        };
+        assert_eq!(exposed(&with("shop"), &with("store")), expected);
+    }
+}
