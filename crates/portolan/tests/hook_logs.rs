@@ -344,6 +344,12 @@ async fn a_change_that_freezes_an_assignment_is_logged_although_the_error_stays_
         "shop",
     ];
     assert_eq!(count(&[&line[..], &details].concat()), 1);
+
+    // Nobody can act on a warning about a departed group.
+    plane.publisher().release_group(&"freezing".to_owned());
+    sleep(120 * SECOND).await;
+    plane.publish(("/bag", true)).await.unwrap();
+    assert_eq!(count(&line), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -109,6 +109,7 @@ impl ReportLog {
         name: impl Fn() -> String,
     ) {
         if frozen.count > 0
+            && !report.is_departed
             && let Some(suppressed) = self.frozen.next_line_for(&frozen.cause, now)
         {
             tracing::warn!(
