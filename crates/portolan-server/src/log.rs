@@ -35,6 +35,7 @@ pub(crate) struct ClientLog {
     unknown_names: Limited,
     unknown_service: Limited,
     unserved_rest: Limited,
+    served_after_shutdown: Limited,
     events: [Limited; EVENT_KINDS],
 }
 
@@ -175,6 +176,17 @@ impl ClientLog {
                 remedy,
                 suppressed,
                 "client calls an unknown service"
+            );
+        });
+    }
+
+    pub(crate) fn served_after_shutdown(&self) {
+        let remedy = "to stop serving for a while, call `set_ready(false)`, or drop the future of `until` instead of completing its signal";
+        self.served_after_shutdown.write((), |suppressed| {
+            tracing::error!(
+                remedy,
+                suppressed,
+                "the server has shut down, and cannot serve again"
             );
         });
     }

@@ -483,6 +483,10 @@ impl XdsServer {
         portolan_core::internal::lock(&self.0.shared.tls).push(tls.clone());
     }
 
+    pub(crate) fn log(&self) -> &crate::log::ClientLog {
+        &self.0.shared.log
+    }
+
     pub(crate) fn lenders(&self) -> &Lenders {
         &self.0.shared.lenders
     }

@@ -17,6 +17,9 @@ use super::gather::Gathering;
 use super::{Connections, Incoming};
 use crate::XdsServer;
 
+/// Keeps a loop around `serve`, such as one with an iteration for each lease, from spinning after the shutdown.
+const PAUSE_AFTER_SHUTDOWN: Duration = Duration::from_millis(100);
+
 /// A server that was not started yet. Returned by [`XdsServer::serve`].
 ///
 /// ```no_run
@@ -135,7 +138,7 @@ impl Serve {
     /// 3. Connections without calls are closed. The remaining ones are closed after the grace period.
     ///
     /// **The shutdown is final**, and ends the streams on all ports of the [`XdsServer`]. A call that starts after it logs an
-    /// error, closes its port and returns `Ok` immediately.
+    /// error, closes its port and returns `Ok` after 100 ms.
     ///
     /// Dropping the future before the signal closes only this port and its connections, immediately. You can then serve again.
     ///
@@ -168,10 +171,9 @@ impl Serve {
     async fn run(mut self, signal: oneshot::Receiver<()>) -> Result<(), Error> {
         if self.xds.is_draining() {
             // An open port would attract clients, and pass TCP probes. Only tonic can construct its error type.
-            tracing::error!(
-                remedy = "to stop serving for a while, call `set_ready(false)`, or drop the future of `until` instead of completing its signal",
-                "the server has shut down, and cannot serve again"
-            );
+            drop(self.incoming);
+            self.xds.log().served_after_shutdown();
+            sleep(PAUSE_AFTER_SHUTDOWN).await;
             return Ok(());
         }
         // tonic spawns a task for each connection, which would outlive this future if it is dropped.

@@ -302,6 +302,22 @@ async fn serving_after_the_shutdown_closes_the_port_and_logs_the_remedy() {
     errors.one_with("set_ready(false)");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_loop_that_serves_after_the_shutdown_neither_spins_nor_floods_the_log() {
+    let errors = Warnings::record_errors();
+    let xds = replica(b"1");
+    let serve = || xds.serve(Incoming::bind("127.0.0.1:0").unwrap());
+    serve().until(async {}).await.unwrap();
+
+    let terms = async {
+        for _ in 0..100 {
+            serve().until(pending::<()>()).await.unwrap();
+        }
+    };
+    timeout(Duration::from_secs(1), terms).await.unwrap_err();
+    errors.one_with("set_ready(false)");
+}
+
 #[tokio::test]
 async fn dropping_the_future_closes_only_its_port_and_permits_another_call() {
     let source = TestSource::with_clusters(&[("a", b"1")]);
