@@ -45,7 +45,12 @@ impl AckedSets {
                     edit.upsert(resource.clone());
                 }
             }
-            snapshot = snapshot.with_sets([(url.clone(), edit.finish())]);
+            let mut filled = edit.finish();
+            if filled.same_content(acked) {
+                // Streams that compare the same sets share the result.
+                filled = acked.clone();
+            }
+            snapshot = snapshot.with_sets([(url.clone(), filled)]);
         }
         snapshot
     }
