@@ -64,9 +64,9 @@ pub(super) struct RemovalClock {
 
 /// The clocks of the client's previous stream, until the client has requested all its types on this one.
 #[derive(Debug, Default)]
-pub(super) struct PreviousStream(Option<Box<Clocks>>);
+pub(super) struct PreviousClocks(Option<Box<Clocks>>);
 
-impl PreviousStream {
+impl PreviousClocks {
     pub(super) fn new(clocks: Box<Clocks>) -> Self {
         Self(Some(clocks))
     }

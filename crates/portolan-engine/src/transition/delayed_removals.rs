@@ -16,7 +16,7 @@ use portolan_core::{Name, ResourceSet};
 
 use super::changes::TypeChange;
 use super::client_state::Status;
-use super::clocks::{PreviousStream, RemovalClock};
+use super::clocks::{PreviousClocks, RemovalClock};
 use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
 use super::known_clusters::KnownClusters;
@@ -39,7 +39,7 @@ pub(super) struct DelayedRemovals {
 #[derive(Clone, Copy)]
 pub(super) struct ClientPast<'a> {
     pub(super) known_clusters: &'a KnownClusters,
-    pub(super) previous_stream: &'a PreviousStream,
+    pub(super) previous_stream: &'a PreviousClocks,
 }
 
 impl DelayedRemovals {

@@ -17,7 +17,7 @@ use portolan_core::{ResourceSet, TypeUrl};
 use super::acked_sets::AckedSets;
 use super::changes::{ChangedTypes, TypeChange};
 use super::client_state::ClientState;
-use super::clocks::PreviousStream;
+use super::clocks::PreviousClocks;
 use super::context::Context;
 use super::known_clusters::KnownClusters;
 use super::new_clusters::{NewClusterSearch, NewClusters};
@@ -95,7 +95,7 @@ impl DelayedUpdates {
         changes: &ChangedTypes<'_>,
         known_clusters: &KnownClusters,
         is_resuming: bool,
-        previous_stream: &PreviousStream,
+        previous_stream: &PreviousClocks,
     ) -> Option<NewClusters> {
         self.warming.begin_plan(cx);
         if subscribes_to_clusters_by_name(cx) {
@@ -125,7 +125,7 @@ impl DelayedUpdates {
         cx: &Context<'_>,
         changes: &[TypeChange<'_>],
         candidates: Candidates,
-        previous_stream: &PreviousStream,
+        previous_stream: &PreviousClocks,
         plan: &mut Plan,
     ) {
         let mut last_plan = core::mem::take(&mut self.waits);

@@ -12,7 +12,7 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::TypeChange;
 use super::client_state::{ClientState, Status};
-use super::clocks::{PreviousStream, RemovalClock};
+use super::clocks::{PreviousClocks, RemovalClock};
 use super::context::Context;
 use super::plan::{Key, Plan};
 use super::preconditions::patterns_of;
@@ -112,7 +112,7 @@ impl DrainingRoutes {
         client: &dyn ClientState,
         change: &TypeChange<'_>,
         used_after_nack: &[Name],
-        previous_stream: &PreviousStream,
+        previous_stream: &PreviousClocks,
         plan: &mut Plan,
     ) -> Vec<Name> {
         let url = change.url();

@@ -11,7 +11,7 @@ use portolan_core::{Draining, Name, Snapshot, TypeUrl};
 
 use super::changes::{ChangedTypes, TypeChange};
 use super::client_state::ClientState;
-use super::clocks::{PreviousStream, RemovalClock};
+use super::clocks::{PreviousClocks, RemovalClock};
 use super::context::Context;
 use super::delayed_removals::{ClientPast, DelayedRemovals, KeptReferrers};
 use super::draining_routes::DrainingRoutes;
@@ -39,7 +39,7 @@ pub(super) struct RemovalInputs<'a> {
     pub(super) waits: &'a Waits,
     pub(super) resume: &'a Resume,
     pub(super) known_clusters: &'a KnownClusters,
-    pub(super) previous_stream: &'a PreviousStream,
+    pub(super) previous_stream: &'a PreviousClocks,
     /// The snapshot of the last plan.
     pub(super) last_permitted: Option<&'a Snapshot>,
 }

@@ -9,9 +9,9 @@
 //! | the version that a SotW client reports for secrets | each secret has changed |
 //! | the versions on another stream | each secret on that stream has changed |
 //! | the client's endpoints | a route that stops using `auto_host_rewrite` needs names that they have lost |
-//! | the client's version of a changed listener or route | it changes the users of the secrets and layers that the client has missed |
+//! | the client's version of a changed listener or route | it changes the users of the trust bundles and layers that the client has missed |
 //!
-//! A trust bundle that is only assumed to have changed counts for a changed socket, and for a changed resource that restricts clients.
+//! A trust bundle that is only assumed to have changed counts for a changed socket, and for a change that may restrict clients.
 
 use alloc::vec::Vec;
 
@@ -19,7 +19,7 @@ use portolan_core::well_known::SECRET;
 use portolan_core::{ResourceSet, TypeUrl};
 use portolan_references::inputs::{ChangedInputs, INPUT_TYPES};
 
-use super::clocks::PreviousStream;
+use super::clocks::PreviousClocks;
 use super::context::Context;
 use super::inputs::InputUsers;
 use super::units::{Obstacle, Unit};
@@ -62,7 +62,7 @@ impl ResumedInputs {
     }
 
     /// Notes whether units waited on the previous stream under the inputs and referrers that are published now.
-    pub(super) fn review(&mut self, cx: &Context<'_>, previous_stream: &PreviousStream) {
+    pub(super) fn review(&mut self, cx: &Context<'_>, previous_stream: &PreviousClocks) {
         let matters = |url: &TypeUrl| {
             INPUT_TYPES.contains(url) || cx.is_referrer(&cx.config.types().get(url))
         };
@@ -101,13 +101,16 @@ impl ResumedInputs {
 }
 
 /// Marks the units that replace an unknown version, if that may use one of the `missed` inputs.
+///
+/// A missed certificate does not count, because it is most likely a renewal. [`InputUsers::mark`] covers the trust bundles whose
+/// change is certain.
 fn mark_unknown_versions(users: &InputUsers<'_, '_>, missed: &ChangedInputs, units: &mut [Unit]) {
-    let with_secret = users.users_of(missed.secrets());
+    let with_bundle = users.users_of(missed.doubtful_bundles());
     for unit in units.iter_mut().filter(|unit| unit.obstacle.is_none()) {
         let cause = unit
             .keys()
             .filter(|key| users.is_unknown(key))
-            .find_map(|key| with_secret.get(key).or_else(|| missed.any_layer()));
+            .find_map(|key| with_bundle.get(key).or_else(|| missed.any_layer()));
         unit.obstacle = cause.map(|name| Obstacle::by(InputChanged, name));
     }
 }

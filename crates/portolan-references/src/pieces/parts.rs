@@ -42,6 +42,16 @@ pub(super) enum Part<'a> {
 }
 
 impl<'a> Part<'a> {
+    pub(super) fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::HttpFilter(bytes)
+            | Self::NetworkFilter(bytes)
+            | Self::Socket(bytes)
+            | Self::Route { route: bytes, .. }
+            | Self::Setting(bytes) => bytes,
+        }
+    }
+
     pub(super) fn route(self) -> Option<&'a [u8]> {
         match self {
             Self::Route { route, .. } => Some(route),

@@ -9,7 +9,7 @@ use super::{Permitted, Planner};
 use crate::Nonce;
 use crate::transition::claim::Claim;
 use crate::transition::client_state::ClientState;
-use crate::transition::clocks::{Clocks, PreviousStream};
+use crate::transition::clocks::{Clocks, PreviousClocks};
 use crate::transition::cluster_stream::ClusterStream;
 use crate::transition::context::{Context, cluster_type, clusters_of, is_cluster, may_refer};
 use crate::transition::resume::{Delayable, Resumed};
@@ -226,7 +226,7 @@ impl Planner {
             && self.config.is_some()
         {
             self.cluster_request.restore(clocks.cluster_stream);
-            self.previous_stream = PreviousStream::new(clocks);
+            self.previous_stream = PreviousClocks::new(clocks);
         }
     }
 

@@ -156,9 +156,8 @@ fn is_hidden_by_restart(history: &History) -> bool {
     };
     match history.topic {
         Topic::Bundle(_) => false,
-        Topic::Certificate if history.secrets == Secrets::OnOwnStream => restart <= input,
-        Topic::Certificate | Topic::Flag => restart < input,
-        Topic::HostName => restart <= input,
+        Topic::Flag => restart < input,
+        Topic::Certificate | Topic::HostName => restart <= input,
         Topic::Subset(_) => true,
     }
 }
@@ -299,6 +298,33 @@ fn a_renewal_during_a_disconnect_does_not_end_the_wait_of_an_unrestricted_site()
             expect_no_finding(&history, judge_routine(&history));
         }
     }
+}
+
+#[test]
+fn a_reconnect_does_not_end_a_wait_for_a_restriction_that_stays() {
+    for place in [Restriction::Socket, Restriction::Filter] {
+        let steps: [(_, &[_]); 2] = [
+            (Link::Connected, &[User]),
+            (Link::Reconnect, &[Move, AddService, Renew]),
+        ];
+        let inline = History {
+            routes: Routes::Inline,
+            ..history(Topic::Bundle(place), &steps)
+        };
+        for history in variants(&inline) {
+            expect_no_finding(&history, judge_routine(&history));
+        }
+    }
+}
+
+#[test]
+fn a_renewal_during_a_restart_does_not_end_the_wait_of_an_unknown_listener() {
+    let steps: [(_, &[_]); 2] = [(Link::Connected, &[Move]), (Link::Restart, &[Renew])];
+    let history = History {
+        routes: Routes::Inline,
+        ..history(Topic::Flag, &steps)
+    };
+    expect_no_finding(&history, judge_routine(&history));
 }
 
 #[test]
