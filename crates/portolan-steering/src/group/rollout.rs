@@ -286,6 +286,7 @@ fn add_stream(
         voter: &stream.voter,
         resources: stream.subscribed_changes.map_or(0, |changes| changes.bits),
         is_labelled: stream.chosen_in == Some(rollout.step),
+        is_starting: stream.is_starting(),
     };
     let node = stream.ranked_in(rollout);
     let mut presence = Presence {

@@ -460,6 +460,7 @@ mod tests {
             voter: "a",
             resources: 1,
             is_labelled: true,
+            is_starting: false,
         };
         let mut judge = Judge::new(&rollout, Seats::default(), Duration::ZERO);
         for is_isolated in [true, false] {

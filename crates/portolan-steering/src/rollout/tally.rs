@@ -27,6 +27,8 @@ pub(crate) struct Subscriber<'a> {
     pub(crate) resources: u64,
     /// Whether the current step selects it by its attributes.
     pub(crate) is_labelled: bool,
+    /// Whether it has just connected, and the server expects a further request.
+    pub(crate) is_starting: bool,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +53,8 @@ struct CanaryVoter {
     outcome: Outcome,
     resources: u64,
     is_labelled: bool,
+    /// Whether a stream that is not starting owes an answer.
+    owes_answer: bool,
 }
 
 /// A stream that is no canary.
@@ -122,7 +126,9 @@ impl Tally {
             outcome: Outcome::Acked,
             resources: 0,
             is_labelled: false,
+            owes_answer: false,
         });
+        voter.owes_answer |= outcome == Outcome::Waiting && !stream.is_starting;
         voter.resources |= stream.resources;
         voter.is_labelled |= stream.is_labelled;
         if voter.outcome < outcome {
@@ -190,6 +196,7 @@ impl Tally {
     fn report_on_canaries(&self, quorum: usize) -> Report {
         let mut report = Report::default();
         let mut roll = Roll::default();
+        let mut starting = 0;
         for (name, voter) in &self.canaries {
             if voter.is_labelled {
                 roll.labelled += 1;
@@ -199,7 +206,8 @@ impl Tally {
                     report.acked += 1;
                     report.coverage.acked |= voter.resources;
                 }
-                Outcome::Waiting => report.waiting += 1,
+                Outcome::Waiting if voter.owes_answer => report.waiting += 1,
+                Outcome::Waiting => starting += 1,
                 Outcome::Nacked(error) => {
                     report.coverage.nacked |= voter.resources;
                     if voter.is_labelled {
@@ -212,6 +220,10 @@ impl Tally {
                     }
                 }
             }
+        }
+        // In a large fleet, some canaries are starting at any time. A minority of them counts as not connected yet.
+        if starting >= report.acked {
+            report.waiting += starting;
         }
         report.roll = Some(roll);
         report

@@ -92,6 +92,11 @@ async fn answer_all(client: &mut Sotw, rejected: Option<&TypeUrl>) {
 /// A gRPC client with the cluster `a`.
 async fn grpc_client(plane: &Plane, rejected: Option<&TypeUrl>) -> Sotw {
     let mut client = connect(plane, "gRPC Go").await;
+    subscribe_to_a(&mut client, rejected).await;
+    client
+}
+
+async fn subscribe_to_a(client: &mut Sotw, rejected: Option<&TypeUrl>) {
     let names = [
         (LISTENER, "http"),
         (ROUTE, "routes"),
@@ -100,9 +105,8 @@ async fn grpc_client(plane: &Plane, rejected: Option<&TypeUrl>) -> Sotw {
     ];
     for (url, name) in names {
         client.subscribe(&url, &[name]);
-        answer_all(&mut client, rejected).await;
+        answer_all(client, rejected).await;
     }
-    client
 }
 
 /// An Envoy with the clusters `a` and `b`, and the version of its clusters.
@@ -228,4 +232,32 @@ async fn a_rollout_waits_for_all_first_requests_of_a_reconnected_canary() {
         assert!(status.rollout.is_none());
         assert_eq!(status.served == status.model, rejected.is_none());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollout_completes_while_healthy_clients_keep_connecting() {
+    let step = Step::percent(50).with_soak_time(Duration::from_secs(1));
+    let plan = RolloutPlan::new([step]).with_timeout(Duration::from_secs(30));
+    let plane = start(Some(plan), &["a", "b"]).await;
+    let status = || plane.steering().unwrap().status("edge").unwrap();
+    for number in 0..60 {
+        if number == 20 {
+            publish(&plane, &["b", "a"]).await;
+        }
+        // The client never requests the cluster `b`, as if only another virtual host used it.
+        let mut node = node("gRPC Go");
+        node.id = format!("pod-{number}");
+        let client = Sotw::open_as(plane.xds().ads(), node, &[]).await;
+        let mut client = client.unwrap().reading_ahead();
+        subscribe_to_a(&mut client, None).await;
+        tokio::spawn(async move {
+            while let Ok(response) = client.next().await {
+                client.ack(&response);
+            }
+        });
+        sleep(Duration::from_millis(200)).await;
+    }
+    let status = status();
+    assert!(status.rollout.is_none(), "{:?}", status.rollout);
+    assert_eq!(status.served, status.model);
 }

@@ -93,6 +93,7 @@ pub(crate) struct Stream {
     // Its answers.
     /// The last answer to the loaded configuration.
     pub(in crate::group) answer: Option<Answer>,
+    start: Start,
     pub(in crate::group) acks: Acks,
     pub(in crate::group) missing_secrets: MissingSecrets,
     /// Whether a configuration was replaced before the client had answered it.
@@ -114,6 +115,15 @@ pub(crate) enum Kept {
     Config(ConfigId),
     /// This replica cannot send the configuration, so the node only gets endpoints, secrets and runtime layers.
     Unsendable,
+}
+
+/// How far a stream is from its first answer to any configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Start {
+    Unanswered,
+    /// The server also expects a request, which can take seconds even for a healthy client.
+    ExpectsRequest,
+    Answered,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -170,6 +180,7 @@ impl Stream {
             has_probe: false,
             has_resources: false,
             answer: None,
+            start: Start::Unanswered,
             acks: Acks::default(),
             missing_secrets: MissingSecrets::default(),
             was_overtaken: false,
@@ -324,8 +335,14 @@ impl Stream {
             _ => return false,
         };
         let Some(nacked) = self.nacked_types(turn) else {
+            self.start = match self.start {
+                Start::Answered => Start::Answered,
+                _ if expects_request(turn) => Start::ExpectsRequest,
+                _ => Start::Unanswered,
+            };
             return false;
         };
+        self.start = Start::Answered;
         let mut delayed = Vec::new();
         let mut rejected = BTreeMap::<_, BTreeSet<_>>::new();
         // A polling client has no record, and no transitions.
@@ -388,10 +405,7 @@ impl Stream {
         nacked.dedup();
         nacked.retain(|url| self.steered.contains(url));
         // The session reports a NACK before the requests that it expects. One of endpoints or secrets must not pass for an ACK.
-        let expects_request = turn
-            .record
-            .is_some_and(|record| record.expected_request.is_some());
-        if nacked.is_empty() && expects_request {
+        if nacked.is_empty() && expects_request(turn) {
             return None;
         }
         Some(nacked)
@@ -403,6 +417,11 @@ impl Stream {
             return None;
         }
         self.answer.as_ref()
+    }
+
+    /// Whether the client has just connected, and has yet to send a request.
+    pub(in crate::group) fn is_starting(&self) -> bool {
+        self.start == Start::ExpectsRequest
     }
 
     pub(in crate::group) fn is_nacking(&self) -> bool {
@@ -450,6 +469,11 @@ impl Stream {
     pub(in crate::group) fn may_use_unknown(&self) -> bool {
         self.is_resumed || self.was_overtaken
     }
+}
+
+fn expects_request(turn: &TurnEnd<'_>) -> bool {
+    turn.record
+        .is_some_and(|record| record.expected_request.is_some())
 }
 
 /// Limits the length of a text and removes control characters. Distinct texts stay distinct.
