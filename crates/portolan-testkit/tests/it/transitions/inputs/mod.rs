@@ -302,7 +302,7 @@ fn a_renewal_during_a_disconnect_does_not_end_the_wait_of_an_unrestricted_site()
 
 #[test]
 fn a_reconnect_does_not_end_a_wait_for_a_restriction_that_stays() {
-    for place in [Restriction::Socket, Restriction::Filter] {
+    for place in [Restriction::Socket, Restriction::Filter, Restriction::Route] {
         let steps: [(_, &[_]); 2] = [
             (Link::Connected, &[User]),
             (Link::Reconnect, &[Move, AddService, Renew]),
