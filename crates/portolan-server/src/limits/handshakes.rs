@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, unpoisoned};
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
@@ -178,7 +178,7 @@ impl Handshake {
 
     /// Notes received bytes. Returns whether the handshake is complete.
     pub(crate) fn received(&mut self, len: usize) -> bool {
-        let mut phase = lock(&self.phase);
+        let phase = unpoisoned(self.phase.get_mut());
         if let Phase::Preface { received } = *phase {
             let received = received.saturating_add(len);
             *phase = if received < PREFACE {
