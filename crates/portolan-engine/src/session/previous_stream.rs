@@ -64,8 +64,8 @@ impl PreviousStream {
         let mut effects = Vec::new();
 
         if claim == Claim::Nothing && is_cluster {
-            // The client may be a new process, even if it had no version on the previous stream either. What that stream
-            // applied then says nothing about the claim.
+            // The client may be a new process, even if it had no version on the previous stream either. The resources that
+            // the previous client applied therefore cannot correct the claim.
             effects.push(Effect::ForgetPreviousStream);
             return Correction { claim, effects };
         }

@@ -185,7 +185,7 @@ pub(super) struct Wait {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Origin {
     LastPlan,
-    PreviousClocks,
+    PreviousStream,
 }
 
 impl Wait {
@@ -207,7 +207,7 @@ impl Wait {
         wait.take_over(cx, unit, clusters, last_plan, Origin::LastPlan);
         let since = wait.since;
         let unproven_since = wait.unproven_since;
-        wait.take_over(cx, unit, clusters, previous_stream, Origin::PreviousClocks);
+        wait.take_over(cx, unit, clusters, previous_stream, Origin::PreviousStream);
         if is_in_last_plan {
             // The start in the last plan is newer than that of the previous stream: a repair may have reset it.
             wait.since = since;
@@ -231,12 +231,12 @@ impl Wait {
         let is_changed_again = waits.has_gained_member(cx, unit);
         for position in positions {
             let earlier = &waits.units[position];
-            if origin == Origin::PreviousClocks && earlier.is_obsolete(cx, clusters) {
+            if origin == Origin::PreviousStream && earlier.is_obsolete(cx, clusters) {
                 continue;
             }
             self.since = self.since.min(earlier.since);
             self.unproven_since = earliest(self.unproven_since, earlier.unproven_since);
-            if origin == Origin::PreviousClocks || earlier.is_restored {
+            if origin == Origin::PreviousStream || earlier.is_restored {
                 self.is_restored = true;
             }
             for (name, earlier_clock) in earlier.clocks_of(clusters) {
