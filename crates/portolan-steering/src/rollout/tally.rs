@@ -288,3 +288,34 @@ impl Common {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_waits_for_starting_canaries_unless_more_have_acked() {
+        for (acked, starting, awaited) in [(0, 1, 1), (1, 1, 1), (2, 1, 0), (2, 3, 3)] {
+            let mut tally = Tally::default();
+            for number in 0..acked + starting {
+                let name = number.to_string();
+                let is_starting = number >= acked;
+                let canary = Subscriber {
+                    node: &name,
+                    voter: &name,
+                    resources: 1,
+                    is_labelled: false,
+                    is_starting,
+                };
+                let outcome = if is_starting {
+                    Outcome::Waiting
+                } else {
+                    Outcome::Acked
+                };
+                tally.add_canary(&canary, outcome, "edge", ConfigId(1));
+            }
+            let report = tally.observed(3).report;
+            assert_eq!((report.acked, report.waiting), (acked, awaited));
+        }
+    }
+}
