@@ -17,6 +17,7 @@ use std::time::{Duration, SystemTime};
 
 use super::check::CheckCall;
 use super::plan::{RolloutPlan, Step};
+use super::starting::Stage;
 use super::state::{MAX_INHERITED, Report, Rollout, RolloutChange};
 use super::step::{FIRST_REPORTS, StepState};
 use super::tally::Observed;
@@ -258,8 +259,11 @@ impl Judge {
         own.step = rollout.step;
         own.drafted = Some(rollout.drafted.len());
         own.heartbeat = now.as_secs() / HEARTBEAT.as_secs();
+        let stage = self.step.stage(run.plan, now);
+        let unanswered = &run.observed.unanswered;
+        own.waiting += self.step.awaited.count(stage, unanswered, own.acked);
         // A replica without canaries has nothing to soak.
-        own.is_soaking = own.acked > 0 && !self.step.has_soaked(run.plan, now);
+        own.is_soaking = own.acked > 0 && stage != Stage::Soaked;
         let own_roll = own.roll.get_or_insert_default();
         self.step.call_roll(own_roll, nodes, soak_time, now);
         let own_turnover = own_roll.turnover.clone();

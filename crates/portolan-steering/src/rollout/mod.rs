@@ -15,6 +15,7 @@
 mod check;
 mod judge;
 pub(crate) mod plan;
+mod starting;
 mod state;
 mod step;
 mod tally;

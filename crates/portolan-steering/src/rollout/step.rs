@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::check::CheckCall;
 use super::plan::RolloutPlan;
+use super::starting::{Awaited, Stage};
 use super::state::{Roll, Rollout};
 use super::turnover::{Attendance, Seats, Turnover};
 
@@ -27,6 +28,7 @@ pub(super) struct StepState {
     /// The last health check.
     pub(super) check: Option<CheckCall>,
     pub(super) seats: Seats,
+    pub(super) awaited: Awaited,
     /// The time from which the roll of this replica is [original](Roll::is_original). `None` if it came later than the others.
     original_from: Option<Duration>,
     /// The last roll of each other replica. An earlier release removes them from the record whenever it writes.
@@ -86,7 +88,17 @@ impl StepState {
         self.missing > 0 && !soak_time.is_zero()
     }
 
-    pub(super) fn has_soaked(&self, plan: &RolloutPlan, now: Duration) -> bool {
+    pub(super) fn stage(&self, plan: &RolloutPlan, now: Duration) -> Stage {
+        if self.has_soaked(plan, now) {
+            Stage::Soaked
+        } else if now >= self.began + FIRST_REPORTS {
+            Stage::BeforeSoakEnd
+        } else {
+            Stage::FirstReports
+        }
+    }
+
+    fn has_soaked(&self, plan: &RolloutPlan, now: Duration) -> bool {
         let Some(end) = self.soak_end else {
             return false;
         };

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use portolan_core::{Resource, ResourceSet, ValueId};
 
 use super::plan::Canary;
+use super::starting::Unanswered;
 use super::state::{Report, Roll};
 use super::turnover::{Attendance, Presence};
 use crate::configuration::ConfigId;
@@ -75,7 +76,9 @@ pub(super) struct Candidate {
 /// The nodes of this replica, as the judge needs them.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
+    /// It does not count the starting canaries yet.
     pub(super) report: Report,
+    pub(super) unanswered: Unanswered,
     /// The next node for each combination of changed resources to which nodes subscribe.
     pub(super) candidates: BTreeMap<u64, Candidate>,
     /// Whether the decision store is unreachable.
@@ -174,6 +177,7 @@ impl Tally {
     pub(crate) fn observed(&mut self, quorum: usize) -> Observed {
         let mut observed = Observed {
             report: self.report_on_canaries(quorum),
+            unanswered: self.unanswered(),
             attendance: std::mem::take(&mut self.attendance),
             ..Observed::default()
         };
@@ -196,7 +200,6 @@ impl Tally {
     fn report_on_canaries(&self, quorum: usize) -> Report {
         let mut report = Report::default();
         let mut roll = Roll::default();
-        let mut starting = 0;
         for (name, voter) in &self.canaries {
             if voter.is_labelled {
                 roll.labelled += 1;
@@ -207,7 +210,7 @@ impl Tally {
                     report.coverage.acked |= voter.resources;
                 }
                 Outcome::Waiting if voter.owes_answer => report.waiting += 1,
-                Outcome::Waiting => starting += 1,
+                Outcome::Waiting => {}
                 Outcome::Nacked(error) => {
                     report.coverage.nacked |= voter.resources;
                     if voter.is_labelled {
@@ -221,12 +224,22 @@ impl Tally {
                 }
             }
         }
-        // In a large fleet, some canaries are starting at any time. A minority of them counts as not connected yet.
-        if starting >= report.acked {
-            report.waiting += starting;
-        }
         report.roll = Some(roll);
         report
+    }
+
+    fn unanswered(&self) -> Unanswered {
+        let mut unanswered = Unanswered::default();
+        for (name, voter) in &self.canaries {
+            if voter.outcome != Outcome::Waiting {
+                continue;
+            }
+            unanswered.all.insert(name.clone());
+            if !voter.owes_answer {
+                unanswered.starting.insert(name.clone());
+            }
+        }
+        unanswered
     }
 
     /// The input of a health check. `step` is from 0.
@@ -285,37 +298,6 @@ impl Common {
             1 << (name % 61)
         } else {
             0
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_step_waits_for_starting_canaries_unless_more_have_acked() {
-        for (acked, starting, awaited) in [(0, 1, 1), (1, 1, 1), (2, 1, 0), (2, 3, 3)] {
-            let mut tally = Tally::default();
-            for number in 0..acked + starting {
-                let name = number.to_string();
-                let is_starting = number >= acked;
-                let canary = Subscriber {
-                    node: &name,
-                    voter: &name,
-                    resources: 1,
-                    is_labelled: false,
-                    is_starting,
-                };
-                let outcome = if is_starting {
-                    Outcome::Waiting
-                } else {
-                    Outcome::Acked
-                };
-                tally.add_canary(&canary, outcome, "edge", ConfigId(1));
-            }
-            let report = tally.observed(3).report;
-            assert_eq!((report.acked, report.waiting), (acked, awaited));
         }
     }
 }

@@ -89,6 +89,19 @@ async fn answer_all(client: &mut Sotw, rejected: Option<&TypeUrl>) {
     }
 }
 
+async fn keep_acking(mut client: Sotw) {
+    while let Ok(Some(response)) = client.responses.message().await {
+        client.ack(&response);
+    }
+}
+
+async fn connect_pod(plane: &Plane, user_agent: &str, number: usize) -> Sotw {
+    let mut node = node(user_agent);
+    node.id = format!("pod-{number}");
+    let client = Sotw::open_as(plane.xds().ads(), node, &[]).await;
+    client.unwrap().reading_ahead()
+}
+
 /// A gRPC client with the cluster `a`.
 async fn grpc_client(plane: &Plane, rejected: Option<&TypeUrl>) -> Sotw {
     let mut client = connect(plane, "gRPC Go").await;
@@ -245,19 +258,48 @@ async fn a_rollout_completes_while_healthy_clients_keep_connecting() {
             publish(&plane, &["b", "a"]).await;
         }
         // The client never requests the cluster `b`, as if only another virtual host used it.
-        let mut node = node("gRPC Go");
-        node.id = format!("pod-{number}");
-        let client = Sotw::open_as(plane.xds().ads(), node, &[]).await;
-        let mut client = client.unwrap().reading_ahead();
+        let mut client = connect_pod(&plane, "gRPC Go", number).await;
         subscribe_to_a(&mut client, None).await;
-        tokio::spawn(async move {
-            while let Ok(response) = client.next().await {
-                client.ack(&response);
-            }
-        });
+        tokio::spawn(keep_acking(client));
         sleep(Duration::from_millis(200)).await;
     }
     let status = status();
     assert!(status.rollout.is_none(), "{:?}", status.rollout);
     assert_eq!(status.served, status.model);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_waits_for_a_minority_that_connects_just_before_it_would_pass() {
+    // The soak time and the start of the three canaries, in seconds from the publication.
+    for (soak_time, start_time) in [(0, 0), (30, 29)] {
+        let step = Step::nodes(|_| true).with_soak_time(Duration::from_secs(soak_time));
+        let plane = start(Some(RolloutPlan::new([step])), &["a", "b"]).await;
+        let status = || plane.steering().unwrap().status("edge").unwrap();
+        for number in 0..5 {
+            let mut client = connect_pod(&plane, "envoy", number).await;
+            client.subscribe(&CLUSTER, &[]);
+            request_other_types(&mut client);
+            tokio::spawn(keep_acking(client));
+        }
+        sleep(Duration::from_secs(10)).await;
+        publish(&plane, &["b", "a"]).await;
+        sleep(Duration::from_secs(start_time)).await;
+
+        let mut late = Vec::new();
+        for number in 5..8 {
+            let mut client = connect_pod(&plane, "envoy", number).await;
+            client.subscribe(&CLUSTER, &[]);
+            answer_all(&mut client, None).await;
+            late.push(client);
+        }
+        sleep(Duration::from_secs(4)).await;
+        for client in &mut late {
+            request_other_types(client);
+            answer_all(client, Some(&ROUTE)).await;
+        }
+        sleep(Duration::from_secs(2)).await;
+        let status = status();
+        assert!(status.rollout.is_none());
+        assert_ne!(status.served, status.model, "soak time: {soak_time} s");
+    }
 }
