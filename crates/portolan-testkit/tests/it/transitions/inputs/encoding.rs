@@ -126,10 +126,23 @@ fn virtual_host(site: &Site) -> Vec<u8> {
     let forward = |cluster: &str, more: Vec<u8>| field(2, [field(1, cluster), more].concat());
     let answer = || field(7, integer(1, 200));
 
-    let mut app = route("/app", None, forward(site.app_cluster(), Vec::new()));
+    let rbac = [
+        field(1, "rbac"),
+        field(2, only_staff("RBACPerRoute", &[2, 1])),
+    ]
+    .concat();
+    let app_action = if site.topic == Topic::Bundle(Restriction::WeightedCluster) {
+        let mut entry = [field(1, site.app_cluster()), field(2, integer(1, 1))].concat();
+        if site.restricts(Restriction::WeightedCluster) {
+            entry.extend(field(10, &rbac));
+        }
+        field(2, field(3, field(1, entry)))
+    } else {
+        forward(site.app_cluster(), Vec::new())
+    };
+    let mut app = route("/app", None, app_action);
     if site.restricts(Restriction::Route) {
-        let config = only_staff("RBACPerRoute", &[2, 1]);
-        app.extend(field(13, [field(1, "rbac"), field(2, config)].concat()));
+        app.extend(field(13, &rbac));
     }
     let shop_flag = (!site.has_new_user(Topic::Flag)).then_some("shop.open");
     let rewrite = if site.has_new_user(Topic::HostName) {

@@ -31,7 +31,7 @@ use crate::record::{self, Behaviour};
 
 const ROUTINE: [Edit; 4] = [Renew, FlipFlag, RollPods, ToggleVendor];
 
-const TOPICS: [Topic; 8] = [
+const TOPICS: [Topic; 9] = [
     Topic::Bundle(Restriction::Socket),
     Topic::Bundle(Restriction::Filter),
     Topic::Bundle(Restriction::Route),
@@ -40,10 +40,18 @@ const TOPICS: [Topic; 8] = [
     Topic::HostName,
     Topic::Subset(Health::Unhealthy),
     Topic::Subset(Health::Draining),
+    Topic::Bundle(Restriction::WeightedCluster),
 ];
 
+/// A further topic would change all recorded histories.
+const RECORDED_TOPICS: &[Topic] = TOPICS.split_at(8).0;
+
 /// The first step brings a slow cluster by one of these edits. All steps have routine edits, and end before the cluster is active.
-fn routine_histories(slow: Vec<Edit>, links: Vec<Link>) -> impl Strategy<Value = History> {
+fn routine_histories(
+    topics: &'static [Topic],
+    slow: Vec<Edit>,
+    links: Vec<Link>,
+) -> impl Strategy<Value = History> {
     let edits = subsequence(ROUTINE.to_vec(), 0..=2);
     let step = (select(links), edits, select(vec![1, 3, 6, 10]));
     let step = step.prop_map(|(link, edits, ticks)| Step { link, edits, ticks });
@@ -51,7 +59,7 @@ fn routine_histories(slow: Vec<Edit>, links: Vec<Link>) -> impl Strategy<Value =
         select(EnvoyMux::ALL.to_vec()),
         select(vec![Routes::Rds, Routes::Inline]),
         select(vec![Secrets::OnAds, Secrets::OnAds, Secrets::OnOwnStream]),
-        select(TOPICS.to_vec()),
+        select(topics),
         select(slow),
         vec(step, 1..4),
     );
@@ -76,8 +84,8 @@ fn all_links() -> Vec<Link> {
 }
 
 /// One step also changes the user of the topic, and the same or a later one changes its input.
-fn mixed_histories() -> impl Strategy<Value = History> {
-    let routine = routine_histories(vec![Move, AddService], all_links());
+fn mixed_histories(topics: &'static [Topic]) -> impl Strategy<Value = History> {
+    let routine = routine_histories(topics, vec![Move, AddService], all_links());
     (routine, any::<[Index; 2]>()).prop_map(|(mut history, positions)| {
         let mut positions = positions.map(|position| position.index(history.steps.len()));
         positions.sort_unstable();
@@ -171,13 +179,13 @@ proptest! {
     #![proptest_config(histories(256))]
 
     #[test]
-    fn a_wait_prolongs_no_mix_of_an_old_user_and_a_new_input(history in mixed_histories()) {
+    fn a_wait_prolongs_no_mix_of_an_old_user_and_a_new_input(history in mixed_histories(&TOPICS)) {
         judge_mix(&history).map_err(TestCaseError::fail)?;
     }
 
     #[test]
     fn a_move_beside_routine_changes_loses_no_request(
-        history in routine_histories(vec![Move], vec![Link::Connected, Link::Connected, Link::Reconnect]),
+        history in routine_histories(&TOPICS, vec![Move], vec![Link::Connected, Link::Connected, Link::Reconnect]),
     ) {
         judge_routine(&history).map_err(TestCaseError::fail)?;
     }
@@ -276,6 +284,16 @@ fn a_bundle_on_a_separate_stream_ends_the_wait_of_a_restriction() {
 }
 
 #[test]
+fn an_override_in_the_entry_of_the_new_cluster_is_more_than_a_move() {
+    let topic = Topic::Bundle(Restriction::WeightedCluster);
+    for link in [Link::Connected, Link::Reconnect] {
+        for history in variants(&history(topic, &[(link, &[Move, User, Input])])) {
+            expect_no_finding(&history, judge_mix(&history));
+        }
+    }
+}
+
+#[test]
 fn a_user_keeps_its_wait_across_a_reconnect_if_its_input_is_unchanged() {
     for topic in [
         Topic::Bundle(Restriction::Socket),
@@ -302,7 +320,12 @@ fn a_renewal_during_a_disconnect_does_not_end_the_wait_of_an_unrestricted_site()
 
 #[test]
 fn a_reconnect_does_not_end_a_wait_for_a_restriction_that_stays() {
-    for place in [Restriction::Socket, Restriction::Filter, Restriction::Route] {
+    for place in [
+        Restriction::Socket,
+        Restriction::Filter,
+        Restriction::Route,
+        Restriction::WeightedCluster,
+    ] {
         let steps: [(_, &[_]); 2] = [
             (Link::Connected, &[User]),
             (Link::Reconnect, &[Move, AddService, Renew]),
@@ -368,11 +391,16 @@ fn measure(history: &History) -> Behaviour {
 /// A wrong result counts as a failure, even if it is an admitted request.
 #[test]
 fn the_record_of_mixed_inputs_is_unchanged() {
-    record::compare("mixed_inputs", 96, &mixed_histories(), measure);
+    record::compare(
+        "mixed_inputs",
+        96,
+        &mixed_histories(RECORDED_TOPICS),
+        measure,
+    );
 }
 
 #[test]
 fn the_record_of_routine_inputs_is_unchanged() {
-    let histories = routine_histories(vec![Move, Move, AddService], all_links());
+    let histories = routine_histories(RECORDED_TOPICS, vec![Move, Move, AddService], all_links());
     record::compare("routine_inputs", 96, &histories, measure);
 }

@@ -21,6 +21,8 @@ pub(super) enum Restriction {
     Socket,
     Filter,
     Route,
+    /// An entry of the route's `weighted_clusters`.
+    WeightedCluster,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +67,7 @@ pub(super) enum Secrets {
 pub(super) struct Site {
     pub(super) routes: Routes,
     pub(super) secrets: Secrets,
-    topic: Topic,
+    pub(super) topic: Topic,
     has_new_user: bool,
     has_new_input: bool,
     pub(super) is_moved: bool,
@@ -234,6 +236,7 @@ impl<'a> Applied<'a> {
             && !self.listener.restricts(Restriction::Socket)
             && !self.listener.restricts(Restriction::Filter)
             && !self.routes.restricts(Restriction::Route)
+            && !self.routes.restricts(Restriction::WeightedCluster)
     }
 
     fn forward(&self, cluster: &'static str) -> &'static str {
