@@ -14,6 +14,7 @@ mod peer;
 mod relay;
 mod scenario;
 mod stage;
+mod waits;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -84,6 +85,9 @@ fn main() -> ExitCode {
             if program.name == "grpcio" {
                 grpcio::add(&mut runner, program);
             }
+        }
+        for program in &programs {
+            waits::add(&mut runner, program);
         }
         if let Some(path) = &args.junction {
             let (name, command) = ("junction", vec![path.clone()]);

@@ -130,10 +130,17 @@ fn the_removal_of_the_last_listener_is_not_acked_before_envoy_requests_listeners
 }
 
 #[test]
-fn an_envoy_without_lds_settles_after_5_s_if_its_group_has_listeners() {
-    let without_listeners = site();
-    without_listeners.remove(&LISTENER, ["l"]);
-    for (source, time) in [(site(), secs(5)), (without_listeners, secs(0))] {
+fn an_envoy_without_lds_and_rds_settles_after_5_s_if_its_group_has_listeners_or_routes() {
+    let only_routes = site();
+    only_routes.remove(&LISTENER, ["l"]);
+    let neither = site();
+    neither.remove(&LISTENER, ["l"]);
+    neither.remove(&ROUTE, ["r"]);
+    for (source, time) in [
+        (site(), secs(5)),
+        (only_routes, secs(5)),
+        (neither, secs(0)),
+    ] {
         let mut pair = Pair::open(PlainClient::delta(), &source, with_agent(setup(), "envoy"));
         pair.client.subscribe(&CLUSTER, []);
         assert_settles_after(&mut pair, time);
@@ -141,6 +148,18 @@ fn an_envoy_without_lds_settles_after_5_s_if_its_group_has_listeners() {
         source.put([fixture::cluster("a").revision(2)]);
         assert_settles_after(&mut pair, Duration::ZERO);
     }
+}
+
+#[test]
+fn an_envoy_with_a_static_listener_settles_with_the_ack_of_its_routes() {
+    let source = site();
+    source.remove(&LISTENER, ["l"]);
+    let mut pair = Pair::open(PlainClient::delta(), &source, with_agent(setup(), "envoy"));
+    pair.client.subscribe(&CLUSTER, []);
+    pair.advance(secs(4));
+    assert_eq!(settlements(&mut pair), [false; 0]);
+    pair.client.subscribe(&ROUTE, ["r"]);
+    assert_settles_after(&mut pair, Duration::ZERO);
 }
 
 #[test]
@@ -198,11 +217,41 @@ fn grpc_settles_after_the_last_of_many_new_clusters() {
     pair.drive();
     names.insert(0, "a".to_owned());
     let all = || names.iter().map(String::as_str);
+    // gRPC can add the names one by one, but it reads no response before it has added the last one.
+    pair.set_reading(false);
     pair.client.subscribe(&CLUSTER, all().take(200));
     pair.drive();
     assert_eq!(settlements(&mut pair), [false; 0]);
     pair.client.subscribe(&CLUSTER, all());
+    pair.set_reading(true);
     assert_settles_after(&mut pair, Duration::ZERO);
+}
+
+#[test]
+fn a_new_grpc_stream_settles_without_the_clusters_of_other_hosts() {
+    let source = site();
+    source.put(route_to_b());
+    let mut pair = Pair::open(PlainClient::sotw(), &source, with_agent(setup(), "gRPC Go"));
+    for (url, name) in [(LISTENER, "l"), (ROUTE, "r"), (CLUSTER, "a")] {
+        pair.client.subscribe(&url, [name]);
+        pair.drive();
+    }
+    assert_eq!(settlements(&mut pair), [false; 0]);
+    pair.client.subscribe(&ENDPOINT, ["a"]);
+    assert_settles_after(&mut pair, Duration::ZERO);
+}
+
+#[test]
+fn clusters_that_were_sent_before_the_ack_of_the_routes_prove_nothing() {
+    let source = site();
+    let mut pair = grpc(&source);
+    pair.set_reading(false);
+    source.put(route_to_b());
+    pair.drive();
+    source.put([fixture::cluster("a").revision(2)]);
+    pair.drive();
+    pair.set_reading(true);
+    assert_settles_after(&mut pair, secs(1));
 }
 
 #[test]

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use portolan_core::internal::lock;
 use portolan_core::{Generation, Node, Settlement};
-use portolan_testkit::{EnvoyClient, EnvoyMux, GrpcClient, Pair};
+use portolan_testkit::{EnvoyMux, Pair};
 use proptest::prelude::*;
 
+use super::kind::Kind;
 use super::oracle::{Findings, Oracle};
-use super::site::{self, Edit, LISTENERS, Site};
-use super::slow_client::{Gaps, Observed, Simulated, SlowClient};
+use super::site::{self, Edit, Site};
+use super::slow_client::{Gaps, Observed, SlowClient};
 use crate::seeded;
 use crate::transitions::harness::{DRAIN, secs, setup};
 
-/// For each of the four clients.
+/// For each kind of client.
 const ALL_HISTORIES: u32 = 5_000;
 /// The same outside the nightly run.
 const FEW_HISTORIES: u32 = 100;
@@ -42,20 +43,15 @@ fn a_grpc_client_has_applied_each_acked_publication() {
     check(Kind::Grpc);
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Envoy(EnvoyMux),
-    Grpc,
+#[test]
+fn each_grpc_job_has_applied_each_acked_publication_and_starts_without_a_delay() {
+    check(Kind::GrpcJobs);
 }
 
-impl Kind {
-    /// The documented time for which the server expects a request that never comes.
-    fn time_limit(self) -> Duration {
-        match self {
-            Self::Envoy(_) => secs(5),
-            Self::Grpc => secs(1),
-        }
-    }
+#[test]
+fn an_envoy_with_a_static_listener_has_applied_each_acked_publication() {
+    check(Kind::StaticListener(EnvoyMux::Delta));
+    check(Kind::StaticListener(EnvoyMux::Legacy));
 }
 
 #[derive(Debug)]
@@ -102,9 +98,10 @@ fn millis(choices: &'static [u64]) -> impl Strategy<Value = Duration> + Clone {
 
 /// The gaps between requests stay below the time limits, because a slower client is a documented limit.
 fn histories(kind: Kind) -> impl Strategy<Value = History> {
-    let opening = match kind {
-        Kind::Envoy(_) => millis(&[0, 5, 300, 2_000]),
-        Kind::Grpc => millis(&[0, 5, 300, 900]),
+    let opening = if kind.is_envoy() {
+        millis(&[0, 5, 300, 2_000])
+    } else {
+        millis(&[0, 5, 300, 900])
     };
     let link = prop_oneof![
         4 => Just(Link::Stable),
@@ -114,16 +111,21 @@ fn histories(kind: Kind) -> impl Strategy<Value = History> {
         1 => Just(Link::Restarts),
     ];
     let edits = prop::collection::vec(Edit::strategy(), 0..3).prop_map(|edits| edits.concat());
-    let step = (edits, link, millis(&[1, 50, 1_500, 7_000, 40_000]))
+    let step = (edits, link, millis(&[1, 50, 500, 1_500, 7_000, 40_000]))
         .prop_map(|(edits, link, pause)| Step { edits, link, pause });
     let steps = prop::collection::vec(step, 2..7);
-    (opening, millis(&[0, 5, 200]), any::<bool>(), steps).prop_map(
-        |(opening, later, clusters_first, steps)| History {
-            gaps: Gaps { opening, later },
-            clusters_first,
-            steps,
+    let gaps = (opening, millis(&[0, 5, 200]), any::<bool>()).prop_map(
+        |(opening, later, splits_names)| Gaps {
+            opening,
+            later,
+            splits_names,
         },
-    )
+    );
+    (gaps, any::<bool>(), steps).prop_map(|(gaps, clusters_first, steps)| History {
+        gaps,
+        clusters_first,
+        steps,
+    })
 }
 
 /// The range in `PORTOLAN_SEEDS`, such as `7..8`, or else the first seeds.
@@ -175,11 +177,14 @@ fn fault(kind: Kind, history: &History, findings: &Findings, last: Generation) -
     if findings.longest_silence > kind.time_limit() + LATENCY {
         return Some(format!("answered after {:?}", findings.longest_silence));
     }
+    if findings.longest_start > LATENCY {
+        return Some(format!("started after {:?}", findings.longest_start));
+    }
     if findings.last_answered != Some(last) {
         return Some(format!("has last answered {:?}", findings.last_answered));
     }
     // A known limit: gRPC may keep a deleted listener, so after its NACK, the removal of its routes is delayed without an end.
-    if matches!(kind, Kind::Grpc) && history.may_delete_nacked_listener() {
+    if !kind.is_envoy() && history.may_delete_nacked_listener() {
         return None;
     }
     // The simulated unified mux NACKs valid secrets when a draining listener's secret is deleted, and not in Envoy's words.
@@ -202,29 +207,18 @@ struct Run {
 
 impl Run {
     fn new(kind: Kind, history: &History) -> Self {
-        let (simulated, user_agent) = match kind {
-            Kind::Envoy(mux) => {
-                let envoy = EnvoyClient::new(mux)
-                    .with_drain_time(DRAIN)
-                    .with_named_errors(true);
-                (Simulated::Envoy(envoy.into()), "envoy")
-            }
-            Kind::Grpc => {
-                let targets = (0..LISTENERS).map(|number| format!("l{number}"));
-                let grpc = GrpcClient::new(targets).with_clusters_first(history.clusters_first);
-                (Simulated::Grpc(grpc.into()), "gRPC Go")
-            }
-        };
         let observed = Arc::new(Mutex::new(Observed {
-            simulated,
+            kind,
+            simulated: kind.start(history.clusters_first),
+            is_new_process: false,
             now: Duration::ZERO,
             last_activity: Duration::ZERO,
         }));
         let oracle = Oracle::new(&observed);
-        let node = Node::new("client").with_user_agent(user_agent, "1.40.0");
+        let node = Node::new("client").with_user_agent(kind.user_agent(), "1.40.0");
         let setup = setup().with_node(node).with_latency(LATENCY);
         Self {
-            site: Site::new(matches!(kind, Kind::Envoy(_))),
+            site: Site::new(kind),
             pair: Pair::open(SlowClient::new(&observed, history.gaps), &oracle, setup),
             client: observed,
             oracle,
@@ -255,7 +249,8 @@ impl Run {
             pair.advance(after);
         }
         // A known limit: the requests of such an Envoy look like those of one that gets its clusters from elsewhere.
-        let is_starting = lock(&self.client).simulated.is_starting();
+        let is_warming = lock(&self.client).warms_without_listeners();
+        let is_job = matches!(lock(&self.client).kind, Kind::GrpcJobs);
         match link {
             Link::Stable => {}
             Link::Stalls => {
@@ -266,7 +261,16 @@ impl Run {
                 pair.set_window(usize::MAX);
                 lock(&self.client).last_activity = pair.now();
             }
-            Link::Reconnects | Link::Cut(_) | Link::Restarts if is_starting => {}
+            Link::Reconnects | Link::Cut(_) | Link::Restarts if is_warming => {}
+            Link::Reconnects | Link::Cut(_) | Link::Restarts if is_job => {
+                let mut client = lock(&self.client);
+                // A new process has no earlier requests to repeat, so their order does not matter.
+                let clusters_first = false;
+                client.simulated = client.kind.start(clusters_first);
+                client.is_new_process = true;
+                drop(client);
+                pair.connect_to(&self.oracle);
+            }
             Link::Reconnects | Link::Cut(_) => pair.connect(),
             Link::Restarts => pair.connect_to(&self.oracle),
         }

@@ -2,6 +2,7 @@
 //!
 //! | file | contents |
 //! |---|---|
+//! | `kind` | the kinds of clients, and the resources that each one uses |
 //! | `site` | the published configuration, and its edits |
 //! | `history` | publications, reconnects and stalls, and the test that plays them |
 //! | `slow_client` | a simulated client whose requests leave one by one |
@@ -10,6 +11,7 @@
 
 mod expected_requests;
 mod history;
+mod kind;
 mod oracle;
 mod site;
 mod slow_client;

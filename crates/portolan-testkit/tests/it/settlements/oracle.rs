@@ -6,7 +6,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_core::internal::lock;
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
+use portolan_core::well_known::CLUSTER;
 use portolan_core::{
     Announced, Generation, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, Source,
     StreamError, TurnEnd, TypeUrl, View,
@@ -30,6 +30,8 @@ pub(super) struct Findings {
     pub(super) false_acks: Vec<String>,
     /// The longest silence on the stream before the session reported an answer to a publication.
     pub(super) longest_silence: Duration,
+    /// The same for the first ACK of a new process that uses a cluster. Such a stream needs no time limit.
+    pub(super) longest_start: Duration,
     /// The last publication that the client has answered, apart from delayed removals.
     pub(super) last_answered: Option<Generation>,
     pub(super) last_settlement: Option<Settlement>,
@@ -49,6 +51,7 @@ impl Oracle {
         let mut client = lock(&self.client);
         client.now = now;
         client.last_activity = now;
+        client.is_new_process = false;
         let generation = self.source.publish(snapshot.clone());
         lock(&self.published).insert(generation, snapshot);
         generation
@@ -58,27 +61,25 @@ impl Oracle {
         std::mem::take(&mut lock(&self.findings))
     }
 
-    /// The client uses each published resource of these types, so it must serve with exactly that version.
+    /// The client must serve with exactly the published version of each resource that it uses.
     fn compare(&self, report: &str, published: &Snapshot) {
         let client = lock(&self.client);
-        for url in [CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET] {
-            let applied = client.simulated.applied(&url);
-            for resource in published
-                .set(&url)
-                .expect("a snapshot covers all types")
-                .iter()
-            {
-                let found = applied.get(resource.name());
-                if found.is_none_or(|found| resource.body() != found.as_bytes()) {
-                    lock(&self.findings).false_acks.push(format!(
-                        "{report} at {:?}, but the {} {} is {found:?} instead of {:?}",
-                        client.now,
-                        url.message_name(),
-                        resource.name(),
-                        resource.body(),
-                    ));
-                    return;
-                }
+        let mut applied = BTreeMap::new();
+        for resource in client.kind.uses(published) {
+            let url = resource.type_url();
+            let of_type = applied
+                .entry(url)
+                .or_insert_with(|| client.simulated.applied(url));
+            let found = of_type.get(resource.name());
+            if found.is_none_or(|found| resource.body() != found.as_bytes()) {
+                lock(&self.findings).false_acks.push(format!(
+                    "{report} at {:?}, but the {} {} is {found:?} instead of {:?}",
+                    client.now,
+                    url.message_name(),
+                    resource.name(),
+                    resource.body(),
+                ));
+                return;
             }
         }
     }
@@ -149,6 +150,12 @@ impl View for JudgedView {
             let silence = client.now.saturating_sub(client.last_activity);
             let mut findings = lock(&self.oracle.findings);
             findings.longest_silence = silence.max(findings.longest_silence);
+            let uses_cluster = !client.simulated.applied(&CLUSTER).is_empty();
+            // A NACK has counted immediately.
+            let has_nack = !matches!(turn.nacked, Some([]));
+            if client.is_new_process && uses_cluster && !has_nack {
+                findings.longest_start = silence.max(findings.longest_start);
+            }
             findings.last_answered = Some(record.generation);
         }
     }

@@ -1,10 +1,12 @@
-//! A configuration in which the client uses each resource, except for a runtime layer that it never requests.
+//! The published configuration. No client requests its runtime layer, and gRPC does not request the clusters of other hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, RUNTIME, SECRET};
 use portolan_core::{Resource, Snapshot, TypeUrl};
 use proptest::prelude::*;
+
+use super::kind::Kind as ClientKind;
 
 /// The number of listeners, each with its own route configuration.
 pub(super) const LISTENERS: usize = 2;
@@ -30,6 +32,8 @@ pub(super) enum Edit {
     /// Replaces all routes of a listener with one to this cluster.
     Move(usize, usize),
     ToggleListener(usize),
+    /// gRPC only: another virtual host of the listener's routes gains or loses a cluster, which the client's host never uses.
+    ToggleOtherHost(usize, usize),
     /// Envoy only.
     ToggleSecret(usize),
     /// Envoy only: the cluster warms for 8 s after each change.
@@ -56,6 +60,7 @@ impl Edit {
             3 => route().prop_map(|(listener, cluster)| Self::AddRoute(listener, cluster)),
             3 => route().prop_map(|(listener, cluster)| Self::Move(listener, cluster)),
             2 => (0..LISTENERS).prop_map(Self::ToggleListener),
+            4 => route().prop_map(|(listener, cluster)| Self::ToggleOtherHost(listener, cluster)),
             2 => (0..LISTENERS).prop_map(Self::ToggleSecret),
             2 => (0..CLUSTERS).prop_map(Self::ToggleHealthCheck),
             1 => (0..CLUSTERS).prop_map(Self::ToggleEndpoints),
@@ -73,9 +78,11 @@ impl Edit {
 
 #[derive(Debug)]
 pub(super) struct Site {
-    is_for_envoy: bool,
+    client: ClientKind,
     /// The clusters of each listener.
     routes: BTreeMap<usize, BTreeSet<usize>>,
+    /// The clusters of the other virtual hosts, by listener.
+    other_hosts: BTreeMap<usize, BTreeSet<usize>>,
     revisions: BTreeMap<(Kind, usize), u32>,
     broken: BTreeSet<(Kind, usize)>,
     with_secret: BTreeSet<usize>,
@@ -85,9 +92,10 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn new(is_for_envoy: bool) -> Self {
+    pub(super) fn new(client: ClientKind) -> Self {
         Self {
-            is_for_envoy,
+            client,
+            other_hosts: BTreeMap::from([(0, BTreeSet::from([0]))]),
             routes: BTreeMap::from([(0, BTreeSet::from([0, 1]))]),
             revisions: BTreeMap::new(),
             broken: BTreeSet::new(),
@@ -109,6 +117,9 @@ impl Site {
                 self.routes.entry(listener).or_default().insert(cluster);
             }
             Edit::Move(listener, cluster) => _ = self.routes.insert(listener, [cluster].into()),
+            Edit::ToggleOtherHost(listener, cluster) => {
+                toggle(self.other_hosts.entry(listener).or_default(), cluster);
+            }
             Edit::ToggleListener(listener) => {
                 if self.routes.remove(&listener).is_none() {
                     self.routes.insert(listener, [listener].into());
@@ -141,19 +152,29 @@ impl Site {
             out.upsert(Resource::builder(url, format!("{prefix}{number}"), body))
                 .expect("the names are unique");
         };
+        let mut other_clusters = BTreeSet::new();
         for (&listener, clusters) in &self.routes {
             let mut words = format!("port={listener} rds=r{listener}");
-            if self.is_for_envoy && self.with_secret.contains(&listener) {
+            if matches!(self.client, ClientKind::Envoy(_)) && self.with_secret.contains(&listener) {
                 words += &format!(" sds=s{listener}");
                 add(Kind::Secret, listener, "key".to_owned());
             }
-            add(Kind::Listener, listener, words);
-            let targets = Vec::from_iter(clusters.iter().map(|cluster| format!("to=c{cluster}")));
+            if !matches!(self.client, ClientKind::StaticListener(_)) {
+                add(Kind::Listener, listener, words);
+            }
+            let mut targets =
+                Vec::from_iter(clusters.iter().map(|cluster| format!("to=c{cluster}")));
+            if !self.client.is_envoy() {
+                for number in self.other_hosts.get(&listener).into_iter().flatten() {
+                    targets.push(format!("other-host=c{}", CLUSTERS + number));
+                    other_clusters.insert(CLUSTERS + number);
+                }
+            }
             add(Kind::Routes, listener, targets.join(" "));
         }
-        for &cluster in self.routes.values().flatten() {
+        for &cluster in self.routes.values().flatten().chain(&other_clusters) {
             let mut words = format!("eds=c{cluster}");
-            if self.is_for_envoy && self.with_health_check.contains(&cluster) {
+            if self.client.is_envoy() && self.with_health_check.contains(&cluster) {
                 words += " health-check first-check=8";
             }
             add(Kind::Cluster, cluster, words);

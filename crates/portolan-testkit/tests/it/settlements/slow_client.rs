@@ -1,4 +1,7 @@
 //! A simulated client whose requests leave one by one, and whose resources the oracle can read at any moment.
+//!
+//! Like the real implementations, the gRPC client can subscribe to the names of a response with one request each, and sends all of
+//! these requests before its next answer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -6,9 +9,14 @@ use std::time::Duration;
 
 use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
-use portolan_core::{Name, TypeUrl};
+use portolan_core::{Name, Selection, TypeUrl};
 use portolan_engine::{Request, Response, Variant};
-use portolan_testkit::{Client, EnvoyClient, GrpcClient};
+use portolan_testkit::{Client, EnvoyClient, GrpcClient, fixture};
+
+use super::kind::Kind;
+
+/// The longest time between the requests for two names of one type.
+const NAME_GAP: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
 pub(super) enum Simulated {
@@ -43,14 +51,6 @@ impl Simulated {
         }
     }
 
-    /// Whether this is an Envoy with a warming cluster and without an active listener.
-    pub(super) fn is_starting(&self) -> bool {
-        let Self::Envoy(envoy) = self else {
-            return false;
-        };
-        !envoy.warming_clusters().is_empty() && envoy.listeners().is_empty()
-    }
-
     fn client(&mut self) -> &mut dyn Client {
         match self {
             Self::Envoy(envoy) => &mut **envoy,
@@ -62,10 +62,33 @@ impl Simulated {
 /// The part of a client that the oracle reads.
 #[derive(Debug)]
 pub(super) struct Observed {
+    pub(super) kind: Kind,
     pub(super) simulated: Simulated,
+    /// Whether the process has replaced another one since the last publication.
+    pub(super) is_new_process: bool,
     pub(super) now: Duration,
     /// The time of the last message, connection, publication or end of a stall.
     pub(super) last_activity: Duration,
+}
+
+impl Observed {
+    /// Whether this is an Envoy with a warming cluster and without an active listener from LDS.
+    pub(super) fn warms_without_listeners(&self) -> bool {
+        let Simulated::Envoy(envoy) = &self.simulated else {
+            return false;
+        };
+        let uses_lds = matches!(self.kind, Kind::Envoy(_));
+        let has_listeners = uses_lds && !envoy.listeners().is_empty();
+        !envoy.warming_clusters().is_empty() && !has_listeners
+    }
+
+    fn awaits_static_listener(&self) -> bool {
+        let Simulated::Envoy(envoy) = &self.simulated else {
+            return false;
+        };
+        let has_listener = !envoy.listeners().is_empty() || !envoy.warming_listeners().is_empty();
+        matches!(self.kind, Kind::StaticListener(_)) && !has_listener
+    }
 }
 
 /// The time between two requests.
@@ -74,6 +97,8 @@ pub(super) struct Gaps {
     /// For the requests with which the client opens a stream.
     pub(super) opening: Duration,
     pub(super) later: Duration,
+    /// gRPC only: whether each new name has its own request.
+    pub(super) splits_names: bool,
 }
 
 #[derive(Debug)]
@@ -82,6 +107,12 @@ pub(super) struct SlowClient {
     gaps: Gaps,
     /// Each request with the time at which it leaves.
     queue: VecDeque<(Duration, Request)>,
+    /// Whether the client is sending the first requests of a stream.
+    is_opening: bool,
+    /// The response with the static listener, until Envoy has started.
+    static_listener: Option<Response>,
+    /// gRPC only: the names of the stream's last request, by type.
+    names: BTreeMap<String, Vec<bytes::Bytes>>,
 }
 
 impl SlowClient {
@@ -90,20 +121,86 @@ impl SlowClient {
             observed: Arc::clone(observed),
             gaps,
             queue: VecDeque::new(),
+            is_opening: false,
+            static_listener: None,
+            names: BTreeMap::new(),
         }
     }
 
-    /// Passes an input to the simulated client, and queues the resulting requests. The first one in the queue leaves immediately.
+    /// Passes an input to the simulated client, and queues the resulting requests.
     fn handle(&mut self, now: Duration, gap: Duration, input: impl FnOnce(&mut dyn Client)) {
-        let mut observed = lock(&self.observed);
+        let shared = Arc::clone(&self.observed);
+        let mut observed = lock(&shared);
         observed.now = now;
+        let kind = observed.kind;
         let client = observed.simulated.client();
         input(client);
         while let Some(request) = client.poll_request() {
-            let leaves = self.queue.back().map_or(now, |(last, _)| *last + gap);
-            self.queue.push_back((leaves, request));
+            if matches!(kind, Kind::StaticListener(_)) && is_for_listeners(&request) {
+                // Envoy requests the routes of a static listener when it would request listeners.
+                if let Some(response) = self.static_listener.take() {
+                    client.handle_response(now, &response);
+                }
+                continue;
+            }
+            let mut gap = gap;
+            if !kind.is_envoy() {
+                for partial in self.partial_requests(&request) {
+                    self.enqueue(now, gap, partial);
+                    gap = gap.min(NAME_GAP);
+                }
+            }
+            self.enqueue(now, gap, request);
         }
     }
+
+    /// The first request in the queue leaves immediately.
+    fn enqueue(&mut self, now: Duration, gap: Duration, request: Request) {
+        let leaves = self.queue.back().map_or(now, |(last, _)| *last + gap);
+        self.queue.push_back((leaves, request));
+    }
+
+    /// The requests that precede a SotW request if the client adds its new names one by one.
+    fn partial_requests(&mut self, request: &Request) -> Vec<Request> {
+        let Request::Sotw(whole) = request else {
+            return Vec::new();
+        };
+        let before = self
+            .names
+            .insert(whole.type_url.clone(), whole.names.clone());
+        let is_resumed = before.is_none() && self.is_opening;
+        if !self.gaps.splits_names || is_resumed {
+            return Vec::new();
+        }
+        let before = before.unwrap_or_default();
+        let mut partial = whole.clone();
+        partial.names.retain(|name| before.contains(name));
+        let mut requests = Vec::new();
+        for name in whole.names.iter().filter(|name| !before.contains(name)) {
+            partial.names.push(name.clone());
+            requests.push(partial.clone().into());
+        }
+        // The last one is the request itself.
+        requests.pop();
+        requests
+    }
+}
+
+fn is_for_listeners(request: &Request) -> bool {
+    match request {
+        Request::Sotw(request) => request.type_url == LISTENER.as_str(),
+        Request::Delta(request) => request.type_url == LISTENER.as_str(),
+        _ => false,
+    }
+}
+
+/// The simulated Envoy has no bootstrap, so it receives its static listener as a response, made from any other one.
+fn static_listener(other: &Response) -> Response {
+    let mut response = other.clone();
+    response.type_url = LISTENER;
+    response.resources = Selection::of([fixture::listener("l0", "r0").build()]);
+    response.removed.clear();
+    response
 }
 
 impl Client for SlowClient {
@@ -118,13 +215,19 @@ impl Client for SlowClient {
 
     fn handle_connected(&mut self, now: Duration) {
         self.queue.clear();
+        self.names.clear();
+        self.is_opening = true;
         self.handle(now, self.gaps.opening, |client| {
             client.handle_connected(now);
         });
+        self.is_opening = false;
         lock(&self.observed).last_activity = now;
     }
 
     fn handle_response(&mut self, now: Duration, response: &Response) {
+        if lock(&self.observed).awaits_static_listener() {
+            self.static_listener = Some(static_listener(response));
+        }
         self.handle(now, self.gaps.later, |client| {
             client.handle_response(now, response);
         });
