@@ -283,7 +283,8 @@ async fn a_step_waits_for_a_minority_that_connects_just_before_it_would_pass() {
         }
         sleep(Duration::from_secs(10)).await;
         publish(&plane, &["b", "a"]).await;
-        sleep(Duration::from_secs(start_time)).await;
+        sleep(Duration::from_secs(start_time) + MOMENT).await;
+        let first_step = status().rollout.unwrap().step;
 
         let mut late = Vec::new();
         for number in 5..8 {
@@ -293,6 +294,9 @@ async fn a_step_waits_for_a_minority_that_connects_just_before_it_would_pass() {
             late.push(client);
         }
         sleep(Duration::from_secs(4)).await;
+        // The step for the whole fleet would wait for them too, so the outcome alone does not show which step has waited.
+        let rollout = status().rollout.unwrap();
+        assert_eq!(rollout.step, first_step, "soak time: {soak_time} s");
         for client in &mut late {
             request_other_types(client);
             answer_all(client, Some(&ROUTE)).await;
