@@ -13,6 +13,7 @@
 //! | `long_waits` | warns of a client that waits for a snapshot or a name that does not exist |
 //! | `open_streams` | closes streams from outside of their tasks |
 //! | `watched_view` | the view with its turns |
+//! | `new_subscriptions` | the names that the view reports with the end of a turn |
 //! | `ignored_fetches` | counts the responses that a polling client did not apply |
 //! | `unacked_at_disconnect` | the resources that were in flight when a node disconnected |
 //! | `unknown_past` | the re-send to an Envoy whose previous stream the server does not know |
@@ -25,6 +26,7 @@ mod ignored_fetches;
 mod info;
 mod long_waits;
 mod nack_secrets;
+mod new_subscriptions;
 mod open_streams;
 mod opening;
 mod postponed_request;

@@ -1,6 +1,7 @@
 //! Tests of the complete control plane through its public API.
 
 mod change_times;
+mod churn;
 mod compat;
 #[cfg(feature = "schema")]
 mod discovered_filters;

@@ -45,7 +45,7 @@ fn begin(tracker: &Tracker, number: u64) -> Wait<'_, &'static str> {
 }
 
 fn end(wait: Wait<'_, &'static str>) -> Outcomes {
-    wait.end().remove("g").unwrap_or_default()
+    wait.end().remove("g").unwrap_or_default().nodes
 }
 
 fn is_over(wait: &Wait<'_, &'static str>) -> bool {
@@ -211,8 +211,11 @@ fn a_scope_selects_all_nodes_or_groups_or_node_ids() {
     }
     let in_scope = |scope: WaitScope<&'static str>| -> Vec<String> {
         let outcomes = tracker.begin(&scope).end().into_iter();
-        let nodes = outcomes.flat_map(|(group, nodes)| {
-            nodes.into_keys().map(move |node| format!("{group}/{node}"))
+        let nodes = outcomes.flat_map(|(group, outcome)| {
+            outcome
+                .nodes
+                .into_keys()
+                .map(move |node| format!("{group}/{node}"))
         });
         nodes.collect()
     };
@@ -332,7 +335,10 @@ fn concurrent_streams_and_waits_leave_no_state() {
                         wait.set_target(group, generation(thread % 4), None);
                     }
                     let over = is_over(&wait);
-                    let mut outcomes = wait.end().into_values().flat_map(BTreeMap::into_values);
+                    let mut outcomes = wait
+                        .end()
+                        .into_values()
+                        .flat_map(|group| group.nodes.into_values());
                     assert!(!over || outcomes.all(|outcome| outcome.is_accepted()));
                 }
             });
@@ -492,7 +498,7 @@ proptest! {
         }
         for (wait, nodes, aimed) in waits {
             let over = is_over(&wait);
-            let outcomes = wait.end().remove("g").unwrap_or_default();
+            let outcomes = wait.end().remove("g").unwrap_or_default().nodes;
             let found: BTreeMap<_, _> = outcomes.iter().map(|(node, outcome)| {
                 let text = outcome.to_string();
                 (&**node, text.split(',').next().unwrap_or_default().to_owned())

@@ -34,6 +34,10 @@ impl Evidence for Translator {
             is_final: true,
         }
     }
+
+    fn referrers(&self) -> &[Referrer] {
+        &[]
+    }
 }
 
 /// The cache's statement that no publication after `settled` and up to `through` affects the stream.

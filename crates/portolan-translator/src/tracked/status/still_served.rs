@@ -9,7 +9,7 @@ use portolan_references::pieces::{DECIDING, Piece};
 
 use super::removals::{Removal, RemovalStage};
 use super::sources::StatusSources;
-use crate::delivery_tracker::{Culprit, Evidence, Place, Subject, Window};
+use crate::delivery_tracker::{Culprit, Evidence, Place, Referrer, Subject, Window};
 use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::piece_log::PieceLog;
 use crate::tracked::type_set::Types;
@@ -144,6 +144,11 @@ impl PublishedRemoval<'_> {
 }
 
 impl Evidence for PublishedRemoval<'_> {
+    /// A removal causes no request.
+    fn referrers(&self) -> &[Referrer] {
+        &[]
+    }
+
     fn has_names(&self) -> bool {
         self.log.has_names()
     }

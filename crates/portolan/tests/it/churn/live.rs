@@ -1,0 +1,176 @@
+use std::time::Duration;
+
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
+use portolan::prelude::*;
+use portolan::tracked::PartState::{Live, Nacked, Pending};
+use portolan::tracked::{Part, PartState, Reader, Table, Tables, Tracked};
+use portolan_harness::{Delta, Sotw};
+use tokio::time::sleep;
+
+use super::gateway::{
+    BACKEND, CERTIFICATE, MOMENT, Plane, ack_all, address, envoy, next_of, open, put, start, state,
+    warm_cluster,
+};
+
+#[tokio::test(start_paused = true)]
+async fn a_new_host_is_pending_until_its_secret_and_its_routes_are_answered() {
+    for (first, last) in [(SECRET, ROUTE), (ROUTE, SECRET)] {
+        for (error, verdict) in [(None, Live), (Some("invalid"), Nacked)] {
+            let plane = start(&["old"]).await;
+            let mut client = envoy(&plane, &["old"]).await;
+            put(&plane, "new", 0).await;
+            let listeners = warm_cluster(&mut client, "new").await;
+            client.subscribe(&first, &["new"]);
+            client.accept().await.unwrap();
+            client.subscribe(&last, &["new"]);
+            client.ack(&listeners);
+            let reply = next_of(&mut client, &last).await;
+            assert_eq!(state(&plane, "new").await, Pending, "{last}");
+            assert_eq!(state(&plane, "old").await, Live, "{last}");
+
+            client.answer(&reply, error);
+            assert_eq!(state(&plane, "new").await, verdict, "{last}");
+            assert_eq!(state(&plane, "old").await, Live, "{last}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_secret_is_pending_while_the_listener_that_names_it_is_in_flight() {
+    let plane = start(&["old"]).await;
+    let mut client = envoy(&plane, &["old"]).await;
+    put(&plane, "new", 0).await;
+    let _unanswered = warm_cluster(&mut client, "new").await;
+    assert_eq!(plane.part_status(CERTIFICATE, "new").state(), Pending);
+    assert_eq!(plane.part_status(CERTIFICATE, "old").state(), Live);
+    assert_eq!(plane.part_status(BACKEND, "new").state(), Live);
+}
+
+/// The port of each listener. It has a route configuration of its name, with VHDS.
+const LISTENERS: Table<u16> = Table::new("listeners");
+/// The route configuration of each discovered host.
+const DISCOVERED: Table<&str> = Table::new("discovered");
+
+const DISCOVERED_HOST: Part = Part::new("discovered", |name, model, out| {
+    let routes = model.get(DISCOVERED, name).unwrap();
+    out.insert(build::vhds_host(
+        routes,
+        build::virtual_host(name, [name], []),
+    ))?;
+    Ok(())
+});
+
+fn with_vhds(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+    for (name, port) in model.entries(LISTENERS, "") {
+        out.add(&build::http_listener(
+            name,
+            (address().ip(), *port).into(),
+            name,
+        ))?
+        .add(&build::vhds_route_configuration(name))?;
+    }
+    for name in model.keys(DISCOVERED, "") {
+        model.include(DISCOVERED_HOST, name);
+    }
+    Ok(())
+}
+
+/// An Envoy with the listener `first` and its host `old`.
+async fn start_with_vhds() -> (Plane, Delta) {
+    let plane = ControlPlane::builder(NodeCluster::default(), Tracked::new(with_vhds)).start();
+    let first = |model: &mut Tables| {
+        model.insert(LISTENERS, "first", 8001);
+        model.insert(DISCOVERED, "old", "first");
+    };
+    plane.edit(first).await.unwrap();
+    let mut client: Delta = open(&plane, "envoy").await;
+    for (url, names) in [
+        (CLUSTER, &[][..]),
+        (LISTENER, &[]),
+        (ROUTE, &["first"]),
+        (VIRTUAL_HOST, &[]),
+    ] {
+        client.subscribe(&url, names);
+        ack_all(&mut client).await;
+    }
+    (plane, client)
+}
+
+async fn discovered(plane: &Plane, name: &str) -> PartState {
+    sleep(MOMENT).await;
+    plane.part_status(DISCOVERED_HOST, name).state()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_discovered_host_is_pending_until_it_is_acked_behind_its_new_route_configuration() {
+    let (plane, mut client) = start_with_vhds().await;
+    let second = |model: &mut Tables| {
+        model.insert(LISTENERS, "second", 8002);
+        model.insert(DISCOVERED, "new", "second");
+    };
+    plane.edit(second).await.unwrap();
+    let listeners = next_of(&mut client, &LISTENER).await;
+    // Envoy ACKs the host, and ignores it.
+    ack_all(&mut client).await;
+    assert_eq!(discovered(&plane, "new").await, Pending);
+
+    client.subscribe(&ROUTE, &["second"]);
+    client.ack(&listeners);
+    let routes = next_of(&mut client, &ROUTE).await;
+    assert_eq!(discovered(&plane, "new").await, Pending);
+
+    client.ack(&routes);
+    let hosts = next_of(&mut client, &VIRTUAL_HOST).await;
+    assert_eq!(discovered(&plane, "new").await, Pending);
+    assert_eq!(discovered(&plane, "old").await, Live);
+
+    client.ack(&hosts);
+    assert_eq!(discovered(&plane, "new").await, Live);
+}
+
+/// The cluster to which the only service routes.
+const TARGET: Table<&str> = Table::new("target");
+
+const SERVICE: Part = Part::new("service", |name, model, out| {
+    let cluster = *model.get(TARGET, "").unwrap();
+    model.include(BACKEND, cluster);
+    let host = build::virtual_host(name, [name], [build::prefix_route("/", cluster)]);
+    let manager = build::http_connection_manager(name);
+    out.add(&build::api_listener(name, &manager))?
+        .add(&build::route_configuration(name, [host]))?;
+    Ok(())
+});
+
+#[tokio::test(start_paused = true)]
+async fn a_grpc_move_to_an_existing_cluster_is_pending_until_its_endpoints_are_acked() {
+    let translator = Tracked::new(|_: &String, model: &Reader, _: &mut SnapshotBuilder| {
+        model.include(SERVICE, "shop");
+        model.include(BACKEND, "green");
+        Ok(())
+    });
+    let plane = ControlPlane::builder(NodeCluster::default(), translator).start();
+    let route_to = |cluster| plane.edit(move |model| model.insert(TARGET, "", cluster));
+    route_to("blue").await.unwrap();
+    let mut client: Sotw = open(&plane, "gRPC Go").await;
+    for (url, name) in [
+        (LISTENER, "shop"),
+        (ROUTE, "shop"),
+        (CLUSTER, "blue"),
+        (ENDPOINT, "blue"),
+    ] {
+        client.subscribe(&url, &[name]);
+        ack_all(&mut client).await;
+    }
+    sleep(Duration::from_secs(2)).await;
+
+    route_to("green").await.unwrap();
+    let publisher = plane.publisher();
+    let state = || publisher.part_status_with_includes(SERVICE, "shop").state();
+    for url in [CLUSTER, ENDPOINT] {
+        ack_all(&mut client).await;
+        assert_eq!(state(), Pending, "before {url}");
+        client.subscribe(&url, &["blue", "green"]);
+    }
+    ack_all(&mut client).await;
+    assert_eq!(state(), Live);
+}

@@ -1,0 +1,18 @@
+//! The verdicts on a gateway whose hosts are created and deleted all the time.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `gateway` | the translator, and a client that the test moves step by step |
+//! | `live` | a part is live only after the client has answered its new resources |
+//! | `verdict` | `wait_for_part` |
+//! | `removals` | waits and metrics beside delayed removals |
+//! | `distant_envoy`, `seeded` | random histories, judged by a model of Envoy with a round trip of 40 ms |
+
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+
+mod distant_envoy;
+mod gateway;
+mod live;
+mod removals;
+mod seeded;
+mod verdict;

@@ -1,0 +1,149 @@
+//! Compares each verdict with the state of a [distant Envoy](DistantEnvoy) at that instant, while hosts are created, edited and deleted.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use portolan::prelude::*;
+use portolan::tracked::PartState;
+use tokio::task::JoinHandle;
+
+use super::distant_envoy::{DistantEnvoy, is_invalid};
+use super::gateway::{HOST, Plane, delete, put, start};
+
+const EDITS: u64 = 12;
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// The wait for one edit.
+struct Awaited<T> {
+    host: String,
+    revision: u64,
+    task: JoinHandle<T>,
+}
+
+struct History {
+    seed: u32,
+    plane: Plane,
+    envoy: DistantEnvoy,
+    /// The newest revision of each host.
+    hosts: BTreeMap<String, u64>,
+    verdicts: Vec<Awaited<PartState>>,
+    waits: Vec<Awaited<bool>>,
+    live_edits: usize,
+}
+
+impl History {
+    async fn put(&mut self, host: String, revision: u64) {
+        put(&self.plane, &host, revision).await;
+        self.hosts.insert(host.clone(), revision);
+        let publisher = self.plane.publisher().clone();
+        let key = host.clone();
+        self.verdicts.push(Awaited {
+            host: host.clone(),
+            revision,
+            task: tokio::spawn(async move {
+                let status = publisher.wait_for_part(HOST, &key, DEADLINE).await;
+                status.unwrap().state()
+            }),
+        });
+        let publisher = self.plane.publisher().clone();
+        self.waits.push(Awaited {
+            host,
+            revision,
+            task: tokio::spawn(async move {
+                let scope = WaitScope::all().without_delayed_removals();
+                publisher.wait(scope, DEADLINE).await.unwrap().is_accepted()
+            }),
+        });
+    }
+
+    /// Lets a millisecond pass, and judges the waits that have ended. A later edit of the same host voids a verdict.
+    async fn tick(&mut self) {
+        self.envoy.tick().await;
+        let seed = self.seed;
+        for ended in self.verdicts.extract_if(.., |wait| wait.task.is_finished()) {
+            let Awaited {
+                host,
+                revision,
+                task,
+            } = ended;
+            let state = task.await.unwrap();
+            if self.hosts.get(&host) != Some(&revision) {
+                continue;
+            }
+            let edit = format!("seed {seed}: revision {revision} of {host}");
+            if is_invalid(revision) {
+                assert_eq!(state, PartState::Nacked, "{edit}");
+                continue;
+            }
+            assert_eq!(state, PartState::Live, "{edit}");
+            assert!(
+                self.envoy.serves(&host, revision),
+                "{edit} is live too early"
+            );
+            self.live_edits += 1;
+        }
+        for ended in self.waits.extract_if(.., |wait| wait.task.is_finished()) {
+            let Awaited {
+                host,
+                revision,
+                task,
+            } = ended;
+            if task.await.unwrap() && self.hosts.get(&host) == Some(&revision) {
+                let is_served = self.envoy.serves(&host, revision);
+                assert!(
+                    is_served,
+                    "seed {seed}: revision {revision} of {host} is ACKed too early"
+                );
+            }
+        }
+    }
+}
+
+/// Returns the number of edits that became live.
+async fn play(seed: u32) -> usize {
+    let mut rng = fastrand::Rng::with_seed(seed.into());
+    let plane = start(&["first"]).await;
+    let mut history = History {
+        seed,
+        envoy: DistantEnvoy::connect(&plane).await,
+        plane,
+        hosts: BTreeMap::new(),
+        verdicts: Vec::new(),
+        waits: Vec::new(),
+        live_edits: 0,
+    };
+    for _ in 0..150 {
+        history.tick().await;
+    }
+    // One rejected secret fails each later `wait`, so only some histories have any.
+    let has_mistakes = rng.bool();
+    for number in 1..=EDITS {
+        let revision = 2 * number + u64::from(has_mistakes && rng.u8(..3) == 0);
+        let existing = history.hosts.keys().nth(rng.usize(..6)).cloned();
+        match existing {
+            Some(host) if rng.bool() => {
+                delete(&history.plane, &host).await;
+                history.hosts.remove(&host);
+            }
+            Some(host) => history.put(host, revision).await,
+            None => history.put(format!("host-{number}"), revision).await,
+        }
+        for _ in 0..rng.u8(1..100) {
+            history.tick().await;
+        }
+    }
+    while !history.verdicts.is_empty() || !history.waits.is_empty() {
+        history.tick().await;
+    }
+    history.live_edits
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_verdict_precedes_the_answers_of_a_distant_envoy() {
+    let histories = portolan_cases::count(96);
+    let mut live_edits = 0;
+    for seed in 0..histories {
+        live_edits += play(seed).await;
+    }
+    assert!(live_edits > histories as usize, "{live_edits}");
+}
