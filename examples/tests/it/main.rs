@@ -12,3 +12,4 @@ mod production;
 mod programs;
 mod readme;
 mod settings;
+mod verdict_api;
