@@ -96,6 +96,20 @@ fn manager(site: &Site) -> Vec<u8> {
     if site.restricts(Restriction::Filter) {
         fields.extend(filter("rbac", only_staff("RBAC", &[1])));
     }
+    if site.restricts(Restriction::JwtFilter) {
+        // A rule that requires the provider `login`.
+        let rule = field(2, field(2, field(1, "login")));
+        let jwt = extension("filters.http.jwt_authn.v3.JwtAuthentication", rule);
+        fields.extend(filter("jwt", jwt));
+    }
+    if site.topic == Topic::Bundle(Restriction::EnabledFilter) {
+        let mut entry = [field(1, "rbac"), field(4, only_staff("RBAC", &[1]))].concat();
+        if !site.restricts(Restriction::EnabledFilter) {
+            // disabled
+            entry.extend(integer(7, 1));
+        }
+        fields.extend(field(5, entry));
+    }
     fields.extend(filter(
         "router",
         extension("filters.http.router.v3.Router", []),

@@ -25,7 +25,7 @@ use self::run::{History, Link, Run, Step, TICK};
 use self::site::Edit::{
     self, AddService, FlipFlag, Input, Move, Renew, RollPods, ToggleVendor, User,
 };
-use self::site::{Health, PROBES, Restriction, Routes, Secrets, Topic};
+use self::site::{Health, PROBES, Probe, Restriction, Routes, Secrets, Topic};
 use super::harness::{histories, secs, times};
 use crate::record::{self, Behaviour};
 
@@ -45,6 +45,12 @@ const TOPICS: [Topic; 9] = [
 
 /// A further topic would change all recorded histories.
 const RECORDED_TOPICS: &[Topic] = TOPICS.split_at(8).0;
+
+/// The restrictions that add no RBAC or external authorization.
+const FILTER_TOPICS: [Topic; 2] = [
+    Topic::Bundle(Restriction::JwtFilter),
+    Topic::Bundle(Restriction::EnabledFilter),
+];
 
 /// The first step brings a slow cluster by one of these edits. All steps have routine edits, and end before the cluster is active.
 fn routine_histories(
@@ -367,7 +373,10 @@ fn a_renewal_and_a_flag_after_a_restart_do_not_end_a_wait() {
 }
 
 fn measure(history: &History) -> Behaviour {
-    let run = play_safely(history);
+    behaviour_of(&play_safely(history))
+}
+
+fn behaviour_of(run: &Run) -> Behaviour {
     let mut outdated = 0;
     for (outcomes, publications) in &run.samples {
         let newest = &run.published[publications - 1];
@@ -383,7 +392,7 @@ fn measure(history: &History) -> Behaviour {
             run.pair.transcript(),
             run.steps_aside
         ),
-        failed: TICK * wrong_results(&run).len() as u32,
+        failed: TICK * wrong_results(run).len() as u32,
         outdated: TICK * outdated as u32,
     }
 }
@@ -403,4 +412,19 @@ fn the_record_of_mixed_inputs_is_unchanged() {
 fn the_record_of_routine_inputs_is_unchanged() {
     let histories = routine_histories(RECORDED_TOPICS, vec![Move, Move, AddService], all_links());
     record::compare("routine_inputs", 96, &histories, measure);
+}
+
+/// Only the partner's admission counts as a failure. A wait that ends for its sake costs other requests, as with a plain server.
+#[test]
+fn the_record_of_filters_beside_bundles_is_unchanged() {
+    let histories = mixed_histories(&FILTER_TOPICS);
+    record::compare("filters_beside_bundles", 64, &histories, |history| {
+        let run = play_safely(history);
+        let mut admissions = wrong_results(&run);
+        admissions.retain(|&(_, probe)| PROBES[probe] == Probe::Partner);
+        Behaviour {
+            failed: TICK * admissions.len() as u32,
+            ..behaviour_of(&run)
+        }
+    });
 }

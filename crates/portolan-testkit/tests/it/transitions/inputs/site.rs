@@ -23,6 +23,10 @@ pub(super) enum Restriction {
     Route,
     /// An entry of the route's `weighted_clusters`.
     WeightedCluster,
+    /// A new filter other than RBAC.
+    JwtFilter,
+    /// A filter that was `disabled`, and keeps its configuration.
+    EnabledFilter,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,7 +149,7 @@ impl Site {
 }
 
 /// A request. All but `Partner` and `Vendor` come from the staff, whom each configuration admits.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Probe {
     App,
     Partner,
@@ -235,6 +239,8 @@ impl<'a> Applied<'a> {
         self.bundle.trusts_partner()
             && !self.listener.restricts(Restriction::Socket)
             && !self.listener.restricts(Restriction::Filter)
+            && !self.listener.restricts(Restriction::JwtFilter)
+            && !self.listener.restricts(Restriction::EnabledFilter)
             && !self.routes.restricts(Restriction::Route)
             && !self.routes.restricts(Restriction::WeightedCluster)
     }
