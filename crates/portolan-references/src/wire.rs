@@ -61,13 +61,25 @@ pub(super) fn take<'a>(message: &'a [u8], numbers: &[u32]) -> Option<(Vec<u8>, V
 
 /// Appends a field with a message or a string.
 pub(super) fn put_bytes(number: u32, value: &[u8], out: &mut Vec<u8>) {
-    let key = u64::from(number) << 3 | Wire::Bytes as u64;
-    for mut varint in [key, value.len() as u64] {
-        while varint >= 0x80 {
-            out.push(varint as u8 | 0x80);
-            varint >>= 7;
-        }
-        out.push(varint as u8);
-    }
+    put_key(number, Wire::Bytes, out);
+    put_raw_varint(value.len() as u64, out);
     out.extend_from_slice(value);
+}
+
+/// Appends a field with a number.
+pub(super) fn put_varint(number: u32, value: u64, out: &mut Vec<u8>) {
+    put_key(number, Wire::Varint, out);
+    put_raw_varint(value, out);
+}
+
+fn put_key(number: u32, wire: Wire, out: &mut Vec<u8>) {
+    put_raw_varint(u64::from(number) << 3 | wire as u64, out);
+}
+
+fn put_raw_varint(mut value: u64, out: &mut Vec<u8>) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
 }

@@ -129,8 +129,12 @@ fn filter_chains_must_match_different_connections() {
             r#"prefix_ranges { address_prefix: "10.2.0.0" prefix_len { value: 8 } }"#,
         ),
     ] {
-        let expected =
-            "filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0]";
+        let mut expected =
+            "filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0]"
+                .to_owned();
+        if first.starts_with("server_names") {
+            expected += r#" (server name "a")"#;
+        }
         assert_eq!(chains(first, second), [expected], "{first}");
     }
     for (first, second) in [
@@ -308,7 +312,20 @@ fn equal_server_names_are_found_among_many() {
     let chain = |names: &str| format!("filter_chains {{ filter_chain_match {{ {names} }} {TCP} }}");
     assert_eq!(
         listener(&(chain(&names) + &chain(r#"server_names: "N5""#))),
-        ["filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0]"]
+        [
+            r#"filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0] (server name "n0")"#
+        ]
+    );
+}
+
+#[test]
+fn a_collision_names_the_earlier_filter_chain() {
+    let chains = r#"filter_chains { name: "careless" filter_chain_match { server_names: "" } } filter_chains {}"#;
+    assert_eq!(
+        listener(chains),
+        [
+            r#"filter_chains[1].filter_chain_match: matches the same connections as filter_chains[0] (filter chain "careless")"#
+        ]
     );
 }
 

@@ -9,9 +9,9 @@ use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource, TypeUrl};
 
 use super::Piece;
+use crate::schema::chain_match::SERVER_NAMES;
 use crate::schema::{
     At, CHAIN_MATCH, CHAIN_NAME, DEFAULT_CHAIN, HOST_NAME, INLINE_CHAINS, INLINE_HOSTS,
-    SERVER_NAMES,
 };
 use crate::wire::{self, Malformed};
 

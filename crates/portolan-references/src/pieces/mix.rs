@@ -9,9 +9,8 @@ use portolan_core::{Name, Reference, Resource, ResourceSet, ResourceSetEdit, Sna
 use super::claims::Claim;
 use super::divided::{self, Member};
 use super::{NEW, OLD, Piece, Pieces, STAND_IN, decides};
-use crate::schema::{
-    CHAIN_MATCH, CHAIN_NAME, DOMAINS, HOST_NAME, INLINE_CHAINS, INLINE_HOSTS, SERVER_NAMES,
-};
+use crate::schema::chain_match::SERVER_NAMES;
+use crate::schema::{CHAIN_MATCH, CHAIN_NAME, DOMAINS, HOST_NAME, INLINE_CHAINS, INLINE_HOSTS};
 use crate::wire::put_bytes;
 
 impl Pieces<'_> {

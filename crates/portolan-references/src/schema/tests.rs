@@ -171,13 +171,7 @@ fn the_fields_of_filter_chain_discovery_match_the_schema() {
 
 #[test]
 fn the_fields_that_pieces_read_match_the_schema() {
-    let matchers = [
-        DESTINATION_PORT,
-        DESTINATION_RANGES,
-        SERVER_NAMES,
-        TRANSPORT_PROTOCOL,
-    ];
-    let messages: [(&str, &[At]); 13] = [
+    let messages: [(&str, &[At]); 12] = [
         ("endpoint.v3.ClusterLoadAssignment", &[ASSIGNMENT_POLICY]),
         ("endpoint.v3.ClusterLoadAssignment.Policy", &[STALE_AFTER]),
         ("listener.v3.Listener", &LISTENER_TUNING),
@@ -186,7 +180,6 @@ fn the_fields_that_pieces_read_match_the_schema() {
             &[DEFAULT_CHAIN, UDP_LISTENER, BIND_TO_PORT],
         ),
         ("listener.v3.FilterChain", &[CHAIN_MATCH]),
-        ("listener.v3.FilterChainMatch", &matchers),
         ("route.v3.RouteConfiguration", &[INLINE_HOSTS]),
         ("route.v3.VirtualHost", &[HOST_NAME, DOMAINS, ROUTES]),
         ("route.v3.Route", &[ROUTE_ACTION_FIELD]),

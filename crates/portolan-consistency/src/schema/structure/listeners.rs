@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::body::{Body, Field};
-use super::matches::{is_ip, overlaps};
+use super::matches::{CHAIN_NAME, is_ip, overlaps};
 use super::reporter::Reporter;
 
 pub(super) const ADDRESS: Field = Field("address", 2);
@@ -11,7 +11,6 @@ pub(super) const ADDITIONAL_ADDRESS: Field = Field("address", 1);
 pub(super) const FILTER_CHAINS: Field = Field("filter_chains", 3);
 pub(super) const DEFAULT_FILTER_CHAIN: Field = Field("default_filter_chain", 25);
 pub(super) const FILTER_CHAIN_MATCHER: Field = Field("filter_chain_matcher", 32);
-pub(super) const CHAIN_NAME: Field = Field("name", 7);
 /// Listeners with one of these fields need no address or no filter chain.
 pub(super) const SPECIAL: [Field; 3] = [
     Field("api_listener", 19),

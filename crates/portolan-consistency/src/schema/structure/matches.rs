@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use portolan_core::internal::text::abbreviate;
+use portolan_references::pieces::{ChainMatch, Claim};
+
 use super::body::{Body, Field};
 use super::reporter::Reporter;
 
+pub(super) const CHAIN_NAME: Field = Field("name", 7);
 pub(super) const FILTER_CHAIN_MATCH: Field = Field("filter_chain_match", 1);
-pub(super) const DESTINATION_PORT: Field = Field("destination_port", 8);
-pub(super) const SOURCE_TYPE: Field = Field("source_type", 12);
-pub(super) const TRANSPORT_PROTOCOL: Field = Field("transport_protocol", 9);
 pub(super) const SERVER_NAMES: Field = Field("server_names", 11);
-pub(super) const APPLICATION_PROTOCOLS: Field = Field("application_protocols", 10);
-pub(super) const SOURCE_PORTS: Field = Field("source_ports", 7);
 pub(super) const ADDRESS_SUFFIX: Field = Field("address_suffix", 4);
 pub(super) const SUFFIX_LEN: Field = Field("suffix_len", 5);
 pub(super) const RANGES: [Field; 3] = [
@@ -21,50 +20,70 @@ pub(super) const RANGES: [Field; 3] = [
     Field("source_prefix_ranges", 6),
 ];
 pub(super) const ADDRESS_PREFIX: Field = Field("address_prefix", 1);
-pub(super) const PREFIX_LEN: Field = Field("prefix_len", 2);
 
 /// The maximum number of combinations to compare in one listener, beyond one for each value that it has.
 const MAX_COMBINATIONS: usize = 10_000;
 
-/// One value of each criterion, in lines. Two chains with an equal combination are in conflict.
-type Combination = String;
+/// The port, the source type and the transport protocol count as values even if a chain does not set them.
+const SCALAR_CRITERIA: usize = 3;
+
+/// Longer names are abbreviated.
+const MAX_NAME: usize = 100;
 
 /// Finds filter chains that match the same connections as an earlier one.
 pub(super) fn overlaps<'a>(chains: impl Iterator<Item = Body<'a>>, reporter: &mut Reporter<'_>) {
-    let mut chains = chains.enumerate().peekable();
-    let first = chains.next();
-    if let (Some((_, only)), None) = (first, chains.peek())
+    let chains = Vec::from_iter(chains);
+    if let [only] = chains[..]
         && !only.has(FILTER_CHAIN_MATCH)
     {
         return;
     }
-    let mut known: BTreeMap<Combination, usize> = BTreeMap::new();
+    let mut owners: BTreeMap<Claim, usize> = BTreeMap::new();
     let mut budget = MAX_COMBINATIONS;
-    for (at, chain) in first.into_iter().chain(chains) {
-        let matched = chain.message(FILTER_CHAIN_MATCH).unwrap_or(Body::EMPTY);
-        unusable(matched, at, reporter);
-        let Some(combinations) = combinations(matched, &mut budget) else {
+    for (at, chain) in chains.iter().enumerate() {
+        unusable(criteria_of(*chain), at, reporter);
+        let matched = ChainMatch::of_chain(chain.as_bytes());
+        budget += matched.value_count() + SCALAR_CRITERIA;
+        let Some(remaining) = budget.checked_sub(matched.combination_count()) else {
             continue;
         };
-        let before = known.len();
-        let added = combinations.len();
-        let mut other = None;
-        for combination in combinations {
-            other = known.insert(combination, at).or(other);
-        }
-        let says = match other {
-            Some(other) if other != at => {
-                format!("matches the same connections as filter_chains[{other}]")
+        budget = remaining;
+
+        let mut rival = None;
+        let mut has_repetition = false;
+        for claim in matched.claims(usize::MAX) {
+            match owners.insert(claim, at) {
+                Some(owner) if owner == at => has_repetition = true,
+                Some(owner) => rival = Some(owner),
+                None => {}
             }
-            _ if known.len() < before + added => "repeats a value".to_owned(),
-            _ => continue,
-        };
-        let path = format!("filter_chains[{at}].filter_chain_match");
-        reporter.duplicate_claim(
-            path,
-            says,
-            "make the criteria of the filter chains different",
-        );
+        }
+        let path = || format!("filter_chains[{at}].filter_chain_match");
+        let remedy = "make the criteria of the filter chains different";
+        if let Some(rival) = rival {
+            let label = label_of(chains[rival]);
+            let says = format!("matches the same connections as filter_chains[{rival}]{label}");
+            reporter.duplicate_claim(path(), says, remedy);
+        } else if has_repetition {
+            reporter.envoy(path(), "repeats a value", remedy);
+        }
+    }
+}
+
+fn criteria_of(chain: Body<'_>) -> Body<'_> {
+    chain.message(FILTER_CHAIN_MATCH).unwrap_or(Body::EMPTY)
+}
+
+/// The name of a chain, or else its first server name. The earlier chain of a collision can be the new one, and an operator cannot
+/// look up its index in a listener that was never served.
+fn label_of(chain: Body<'_>) -> String {
+    let name = chain.text(CHAIN_NAME);
+    if !name.is_empty() {
+        return format!(" (filter chain {:?})", abbreviate(name, MAX_NAME));
+    }
+    match criteria_of(chain).message(SERVER_NAMES) {
+        Some(first) => format!(" (server name {:?})", abbreviate(first.as_text(), MAX_NAME)),
+        None => String::new(),
     }
 }
 
@@ -99,71 +118,6 @@ fn unusable(matched: Body<'_>, chain: usize, reporter: &mut Reporter<'_>) {
             let says = format!("{name:?} has a wildcard that is not a whole first label");
             reporter.envoy(path, says, "use a form such as *.example.com");
         }
-    }
-}
-
-/// The combinations of the values of all criteria. `None` if there are more than the budget permits.
-fn combinations(matched: Body<'_>, budget: &mut usize) -> Option<Vec<Combination>> {
-    // Envoy stores `*.example.com` as `.example.com`.
-    let server_name = |name: Body<'_>| {
-        let name = name.as_text();
-        let suffix = name.strip_prefix('*').filter(|rest| rest.starts_with('.'));
-        suffix.unwrap_or(name).to_ascii_lowercase()
-    };
-    let mut criteria: Vec<Vec<String>> = vec![
-        vec![
-            matched
-                .wrapped(DESTINATION_PORT)
-                .map_or(String::new(), |port| port.to_string()),
-        ],
-        vec![matched.number(SOURCE_TYPE).to_string()],
-        vec![matched.text(TRANSPORT_PROTOCOL).to_owned()],
-        matched.all(SERVER_NAMES).map(server_name).collect(),
-        matched
-            .all(APPLICATION_PROTOCOLS)
-            .map(|text| text.as_text().to_owned())
-            .collect(),
-        matched
-            .numbers(SOURCE_PORTS)
-            .map(|port| port.to_string())
-            .collect(),
-    ];
-    criteria.extend(RANGES.map(|field| matched.all(field).map(network).collect()));
-    *budget += criteria.iter().map(Vec::len).sum::<usize>();
-    let mut lengths = criteria.iter().map(|values| values.len().max(1));
-    *budget = budget.checked_sub(lengths.try_fold(1, usize::checked_mul)?)?;
-    let mut combinations = vec![Combination::new()];
-    for values in criteria {
-        let values = if values.is_empty() {
-            vec![String::new()]
-        } else {
-            values
-        };
-        let longer = |start: &Combination| {
-            let start = start.clone();
-            values.iter().map(move |value| format!("{start}{value}\n"))
-        };
-        combinations = combinations.iter().flat_map(longer).collect();
-    }
-    Some(combinations)
-}
-
-/// The network of a range: its address without the bits of hosts, and its length.
-fn network(range: Body<'_>) -> String {
-    let len = u32::try_from(range.wrapped(PREFIX_LEN).unwrap_or_default()).unwrap_or(u32::MAX);
-    let text = range.text(ADDRESS_PREFIX);
-    match text.parse() {
-        Ok(IpAddr::V4(address)) => {
-            let len = len.min(32);
-            let mask = u32::MAX.checked_shl(32 - len).unwrap_or(0);
-            format!("4:{}/{len}", address.to_bits() & mask)
-        }
-        Ok(IpAddr::V6(address)) => {
-            let len = len.min(128);
-            let mask = u128::MAX.checked_shl(128 - len).unwrap_or(0);
-            format!("6:{}/{len}", address.to_bits() & mask)
-        }
-        Err(_) => text.to_owned(),
     }
 }
 

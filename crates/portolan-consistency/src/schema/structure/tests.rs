@@ -154,19 +154,14 @@ fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
     ];
     listener.extend(listeners::SPECIAL);
     let mut matched = vec![
-        matches::DESTINATION_PORT,
-        matches::SOURCE_TYPE,
-        matches::TRANSPORT_PROTOCOL,
         matches::SERVER_NAMES,
-        matches::APPLICATION_PROTOCOLS,
-        matches::SOURCE_PORTS,
         matches::ADDRESS_SUFFIX,
         matches::SUFFIX_LEN,
     ];
     matched.extend(matches::RANGES);
     let chain = vec![
         filters::NETWORK_FILTERS,
-        listeners::CHAIN_NAME,
+        matches::CHAIN_NAME,
         matches::FILTER_CHAIN_MATCH,
     ];
     vec![
@@ -183,7 +178,7 @@ fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
         ),
         (
             "envoy.config.core.v3.CidrRange",
-            vec![matches::ADDRESS_PREFIX, matches::PREFIX_LEN],
+            vec![matches::ADDRESS_PREFIX],
         ),
     ]
 }

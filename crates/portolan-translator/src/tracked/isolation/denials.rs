@@ -235,6 +235,10 @@ impl Objection {
     /// The text with the name of the piece instead of its position, which depends on the other tenants.
     fn text_for(&self, piece: &Piece) -> String {
         match &self.field {
+            // The finding names the other chain, which may belong to another tenant.
+            Some(field) if field.is_duplicate_claim && piece.type_url == LISTENER => {
+                taken_match(piece)
+            }
             Some(field) if piece.member.is_some() => format!("{piece}{}", field.text_in_member),
             _ => self.text.clone(),
         }
@@ -284,12 +288,10 @@ fn new_claimants(piece: &Piece, change: &Pieces<'_>) -> Vec<(Piece, String)> {
     for (claimant, name) in change.usurpers(&piece.resource()) {
         let text = match name {
             Some(name) if claimant.type_url == LISTENER => {
-                format!(
-                    "{claimant}: another filter chain matches the same connections for {name:?}"
-                )
+                format!("{} for {name:?}", taken_match(&claimant))
             }
             Some(name) => taken_domain(&claimant, &name),
-            None => format!("{claimant}: another filter chain matches the same connections"),
+            None => taken_match(&claimant),
         };
         claimants.push((claimant, text));
     }
@@ -299,4 +301,8 @@ fn new_claimants(piece: &Piece, change: &Pieces<'_>) -> Vec<(Piece, String)> {
 /// Unlike the finding, this text does not name the owner.
 fn taken_domain(claimant: &Piece, domain: &str) -> String {
     format!("{claimant}: another virtual host has the domain {domain:?}")
+}
+
+fn taken_match(claimant: &Piece) -> String {
+    format!("{claimant}: another filter chain matches the same connections")
 }

@@ -5,6 +5,7 @@
     reason = "tests and their fixtures fail by panicking"
 )]
 
+mod collisions;
 mod denials;
 mod gateway;
 mod last_good;
