@@ -4,6 +4,7 @@
 //! new `x` and the old `y` has no host for `a.example`, although both versions have one. `conflicts` tries one name for each
 //! set of claims, finds this one, and returns `x`. With the old `x`, each name selects the same host as in the old version.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::LISTENER;
@@ -107,6 +108,7 @@ impl Pieces<'_> {
         let moved = sides
             .each_ref()
             .map(|side| MovedDestinations::between(side, &mixed));
+        let moved_owners = LazyCell::new(|| Vec::from_iter(owners_of_moved_destinations(&sides)));
         for (destination, requests) in requests(&sides)? {
             let is_comparable = moved
                 .each_ref()
@@ -129,7 +131,7 @@ impl Pieces<'_> {
                 }
                 if is_comparable != [true; 2] {
                     // A member with another destination may take the request first.
-                    involved.extend(owners_of_moved_destinations(&sides));
+                    involved.extend(moved_owners.iter().cloned());
                 }
                 let rival = involved
                     .iter()
@@ -150,35 +152,28 @@ impl Pieces<'_> {
             // The request may only fail if it fails in one of the versions too.
             return outcome.sides.iter().any(Bucket::is_empty);
         }
-        outcome.mixed.keys().all(|detail| {
-            mixture.closes(outcome, detail)
-                || self.is_like_version(OLD, mixture, outcome, detail)
-                || self.is_like_version(NEW, mixture, outcome, detail)
-        })
-    }
-
-    /// Whether a request that matches `detail` meets the same members in the mixture as in one version.
-    fn is_like_version(
-        &self,
-        side: usize,
-        mixture: &Mixture<'_>,
-        outcome: &Outcome<'_>,
-        detail: &[u8],
-    ) -> bool {
-        let version = &outcome.sides[side];
-        let owners = &outcome.mixed[detail];
+        // These are the same for all details, of which thousands of chains with one name can each have their own.
+        let may_close = LazyCell::new(|| mixture.may_close(outcome));
         // The other matchers are not evaluated. They choose alike if they have the same alternatives.
-        let has_same_choice =
-            outcome.is_comparable[side] && version.keys().eq(outcome.mixed.keys());
-        if !has_same_choice || !owners.is_subset(&version[detail]) {
-            return false;
-        }
+        let has_same_choice = [OLD, NEW].map(|side| {
+            outcome.is_comparable[side] && outcome.sides[side].keys().eq(outcome.mixed.keys())
+        });
         // An unchanged member belongs to both versions if both give it the request, or if its path does not count.
         let accepts_unchanged = !self.rules.members_hold_their_path
             || (outcome.sides[OLD] == outcome.sides[NEW] && outcome.is_comparable == [true; 2]);
-        let expected = if side == OLD { Age::Old } else { Age::New };
-        owners.iter().all(|owner| {
-            (mixture.age)(owner) == expected || (accepts_unchanged && !self.is_changed(owner))
+        outcome.mixed.iter().all(|(detail, owners)| {
+            // Whether a request that matches `detail` meets the same members in the mixture as in one version.
+            let is_like_version = |side: usize, expected: Age| {
+                let has_age = |owner: &Piece| {
+                    (mixture.age)(owner) == expected
+                        || (accepts_unchanged && !self.is_changed(owner))
+                };
+                has_same_choice[side]
+                    && owners.is_subset(&outcome.sides[side][detail])
+                    && owners.iter().all(has_age)
+            };
+            let is_closed = owners.contains(mixture.placeholder) && *may_close;
+            is_closed || is_like_version(OLD, Age::Old) || is_like_version(NEW, Age::New)
         })
     }
 
@@ -274,11 +269,8 @@ impl Pieces<'_> {
 }
 
 impl Mixture<'_> {
-    /// Whether a placeholder rejects a request, and may do so. It must not close the names of a member that the change removes.
-    fn closes(&self, outcome: &Outcome<'_>, detail: &[u8]) -> bool {
-        if !outcome.mixed[detail].contains(self.placeholder) {
-            return false;
-        }
+    /// Whether a placeholder may reject a request. It must not close the names of a member that the change removes.
+    fn may_close(&self, outcome: &Outcome<'_>) -> bool {
         outcome.sides[OLD]
             .keys()
             .all(|old_detail| match outcome.old_name {
