@@ -69,6 +69,8 @@ fn draining_endpoints_are_unhealthy_only_without_panic_routing() {
     for (cluster, fails) in [
         (String::new(), false),
         (NO_PANIC.to_owned(), true),
+        (NO_PANIC.replace("value: 0", "value: 0.99"), true),
+        (NO_PANIC.replace("value: 0", "value: 1"), false),
         (NO_PANIC.replace("value: 0", "value: 10"), false),
         (format!("common_lb_config {{ {FAIL_ON_PANIC} }}"), true),
         (
