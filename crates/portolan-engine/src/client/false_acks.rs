@@ -62,14 +62,22 @@ impl FalseAcks {
         self.sent.drain(..self.sent.len().saturating_sub(self.max));
     }
 
-    /// Takes the NACKed resources of which a response has another version. Call it for an ACK, before [`acked`](Self::acked).
-    pub(crate) fn take_corrected(&mut self, nonce: Nonce) -> BTreeSet<Name> {
+    /// Takes the NACKed resources of which a response has a newer version. Call it for an ACK, before [`acked`](Self::acked).
+    pub(crate) fn take_corrected(
+        &mut self,
+        nonce: Nonce,
+        published: Option<&ResourceSet>,
+    ) -> BTreeSet<Name> {
         let mut corrected = BTreeSet::new();
         let Some((_, resources)) = self.sent.iter().find(|(sent, _)| *sent == nonce) else {
             return corrected;
         };
         // A NACK that arrived after the correction was sent may not have ended yet.
         for (name, member) in self.nacks.iter().chain(&self.ended).flatten() {
+            if has_version(published.and_then(|set| set.get(name)), &member.version) {
+                // Another version in the response is only the substitute, which each SotW response repeats.
+                continue;
+            }
             let acked = resources.get(name);
             if acked.is_some_and(|acked| *acked.version() != member.version) {
                 corrected.insert(name.clone());

@@ -23,7 +23,7 @@ impl Client {
         let Some(false_acks) = &mut state.nacked.false_acks else {
             return;
         };
-        let names = false_acks.take_corrected(nonce);
+        let names = false_acks.take_corrected(nonce, state.delivered.base());
         if names.is_empty() {
             return;
         }

@@ -316,6 +316,20 @@ fn c196_rotating_secrets_do_not_re_send_an_invalid_resource() {
     });
 }
 
+/// Each SotW response repeats the last ACKed version of the invalid secret.
+#[test]
+fn c196_rotating_another_secret_does_not_re_send_the_user_of_a_nacked_one() {
+    for_each_user(|_, user, source, mut pair| {
+        publish(&source, &mut pair, [secret("s").bad()]);
+        publish(&source, &mut pair, [user.bad()]);
+        assert_eq!(pair.client.nacks, 1, "{}", pair.transcript());
+        for revision in 2..10 {
+            publish(&source, &mut pair, [secret("other").revision(revision)]);
+        }
+        assert_eq!(pair.client.nacks, 1, "{}", pair.transcript());
+    });
+}
+
 #[test]
 fn a_re_send_ends_the_nack_of_an_extension_configuration_that_did_not_fit_a_draining_listener() {
     for variant in [Variant::Sotw, Variant::Delta] {
