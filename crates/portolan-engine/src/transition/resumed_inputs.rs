@@ -11,7 +11,7 @@
 //! | the client's endpoints | a route that stops using `auto_host_rewrite` needs names that they have lost |
 //! | the client's version of a changed listener or route | it changes the users of the trust bundles and layers that the client has missed |
 //!
-//! A trust bundle that is only assumed to have changed counts for a changed socket, and for a change that may restrict clients.
+//! A trust bundle that is only assumed to have changed counts for a changed socket, and for a changed filter or other extension.
 
 use alloc::vec::Vec;
 

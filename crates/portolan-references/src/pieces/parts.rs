@@ -10,6 +10,7 @@ use portolan_core::TypeUrl;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
 
+use crate::inputs::has_extension;
 use crate::schema::{HOST_NAME, INLINE_HOSTS, ROUTES};
 use crate::wire::{self, Malformed};
 
@@ -33,6 +34,9 @@ pub(super) enum Part<'a> {
     HttpFilter(&'a [u8]),
     /// The `Any` of a network filter other than a connection manager.
     NetworkFilter(&'a [u8]),
+    /// The whole entry of a filter, which can disable it or name its discovered configuration. A network filter with an inline
+    /// configuration has no such part, because that of a connection manager contains all its settings and routes.
+    FilterEntry(&'a [u8]),
     /// The `Any` of a transport socket.
     Socket(&'a [u8]),
     /// A route, with the name of its virtual host.
@@ -42,13 +46,15 @@ pub(super) enum Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    pub(super) fn bytes(self) -> &'a [u8] {
+    /// Whether the part is an extension, or a setting with one. The extensions of a route are compared without the rest of it.
+    pub(super) fn is_extension(self) -> bool {
         match self {
-            Self::HttpFilter(bytes)
-            | Self::NetworkFilter(bytes)
-            | Self::Socket(bytes)
-            | Self::Route { route: bytes, .. }
-            | Self::Setting(bytes) => bytes,
+            Self::HttpFilter(_)
+            | Self::NetworkFilter(_)
+            | Self::FilterEntry(_)
+            | Self::Socket(_) => true,
+            Self::Setting(value) => has_extension(value),
+            Self::Route { .. } => false,
         }
     }
 
@@ -95,8 +101,12 @@ impl<'a> Parts<'a> {
     }
 
     fn add_chain(&mut self, chain: &'a [u8]) -> Result<(), Malformed> {
-        for filter in wire::at(chain, &[NETWORK_FILTERS, FILTER_CONFIG])? {
-            self.add_filter(filter, Part::NetworkFilter)?;
+        for entry in wire::at(chain, &[NETWORK_FILTERS])? {
+            if let Some(any) = wire::get_bytes(entry, FILTER_CONFIG)? {
+                self.add_filter(any, Part::NetworkFilter)?;
+            } else {
+                self.0.insert(Part::FilterEntry(entry));
+            }
         }
         self.0.extend(socket_of(chain).map(Part::Socket));
         self.add_settings(chain, &[NETWORK_FILTERS, TRANSPORT_SOCKET])
@@ -113,8 +123,11 @@ impl<'a> Parts<'a> {
             return Ok(());
         }
         let manager = wire::get_bytes(any, 2)?.unwrap_or_default();
-        let filters = wire::at(manager, &[HTTP_FILTERS, FILTER_CONFIG])?;
-        self.0.extend(filters.into_iter().map(Part::HttpFilter));
+        for entry in wire::at(manager, &[HTTP_FILTERS])? {
+            self.0.insert(Part::FilterEntry(entry));
+            let any = wire::get_bytes(entry, FILTER_CONFIG)?;
+            self.0.extend(any.map(Part::HttpFilter));
+        }
         for routes in wire::at(manager, &[INLINE_ROUTES])? {
             for host in wire::at(routes, &[INLINE_HOSTS.1])? {
                 self.add_host(host)?;

@@ -4,7 +4,7 @@ use portolan_core::well_known::RUNTIME;
 use portolan_core::{Resource, Snapshot};
 
 use super::*;
-use crate::inputs::{ChangedInputs, INPUT_TYPES, RenamedAssignments, restricts_clients};
+use crate::inputs::{ChangedInputs, INPUT_TYPES, RenamedAssignments, exceeds_basic_tls};
 use crate::pieces::Pieces;
 
 /// The type and the name of a resource, and its old and new text.
@@ -106,23 +106,51 @@ fn only_a_validation_context_is_a_trust_bundle() {
 }
 
 #[test]
-fn authorization_filters_and_name_matchers_restrict_clients() {
+fn any_further_filter_or_a_name_matcher_exceeds_basic_tls() {
     let bundle = "validation_context_sds_secret_config { name: 'clients' sds_config @ADS }";
     let combined = format!("combined_validation_context {{ {bundle} }}");
-    let filter = |name| format!("filters {{ typed_config {{ [@network.{name}] {{}} }} }}");
-    for (chain, restricts) in [
-        (tls_proxy("site", bundle, "web"), false),
-        (tls_proxy("site", &combined, "web"), true),
-        (filter("rbac.v3.RBAC"), true),
-        (filter("ext_authz.v3.ExtAuthz"), true),
+    let filter = |name| format!("http_filters {{ typed_config {{ [@http.{name}] {{}} }} }}");
+    let custom = "http_filters { typed_config { type_url: 'type.googleapis.com/acme.Login' } }";
+    for (validation, more, exceeds) in [
+        (bundle, String::new(), false),
+        (&combined[..], String::new(), true),
+        (bundle, filter("rbac.v3.RBAC"), true),
+        (bundle, filter("jwt_authn.v3.JwtAuthentication"), true),
+        (bundle, custom.to_owned(), true),
     ] {
-        let encoded = body(&LISTENER, &format!("filter_chains {{ {chain} }}"));
-        let listener = Resource::builder(&LISTENER, "l", encoded).build().unwrap();
-        assert_eq!(
-            restricts_clients(&listener, &EnvoyReferences),
-            restricts,
-            "{chain}"
+        let router = filter("router.v3.Router");
+        let text = format!(
+            "filter_chains {{ filters {{ typed_config {{ [@HCM] {{ {more} {router} }} }} }}
+               transport_socket {{ typed_config {{ [@tls.DownstreamTlsContext] {{ common_tls_context {{ {validation} }} }} }} }} }}"
         );
+        let listener = Resource::builder(&LISTENER, "l", body(&LISTENER, &text));
+        let found = exceeds_basic_tls(&listener.build().unwrap(), &EnvoyReferences);
+        assert_eq!(found, exceeds, "{text}");
+    }
+}
+
+#[test]
+fn each_changed_filter_counts_as_a_changed_extension() {
+    let http = |fields: &str| format!("filters {{ typed_config {{ [@HCM] {{ {fields} }} }} }}");
+    let auth = "name: 'auth' typed_config { [@http.jwt_authn.v3.JwtAuthentication] {} }";
+    let enabled = http(&format!("http_filters {{ {auth} }}"));
+    let disabled = http(&format!("http_filters {{ {auth} disabled: true }}"));
+    let discovered = "{ name: 'auth' config_discovery { config_source @ADS } }";
+    let rbac = "filters { typed_config { [@network.rbac.v3.RBAC] {} } }";
+    let plain = http("");
+    for (old, new, counts) in [
+        (&plain, enabled.clone(), true),
+        (&enabled, plain.clone(), true),
+        (&disabled, enabled.clone(), true),
+        (&plain, http(&format!("http_filters {discovered}")), true),
+        (&plain, format!("filters {discovered} {plain}"), true),
+        (&plain, format!("{rbac} {plain}"), true),
+        (&enabled, enabled.replace("http_", "via: 'a' http_"), false),
+    ] {
+        let texts = [old, &new].map(|chain| format!("filter_chains {{ {chain} }}"));
+        let [before, after] = snapshots(&[(LISTENER, "l", texts)]);
+        let uses = Pieces::new(&before, &after, &EnvoyReferences).changed_uses(&LISTENER);
+        assert_eq!(uses["l"].changes_extensions(), counts, "{old} to {new}");
     }
 }
 

@@ -290,6 +290,17 @@ fn a_bundle_on_a_separate_stream_ends_the_wait_of_a_restriction() {
 }
 
 #[test]
+fn a_bundle_in_doubt_ends_the_wait_of_any_changed_filter() {
+    for topic in FILTER_TOPICS {
+        for link in [Link::Reconnect, Link::Restart] {
+            for history in variants(&history(topic, &[(link, &[AddService, User, Input])])) {
+                expect_no_finding(&history, judge_mix(&history));
+            }
+        }
+    }
+}
+
+#[test]
 fn an_override_in_the_entry_of_the_new_cluster_is_more_than_a_move() {
     let topic = Topic::Bundle(Restriction::WeightedCluster);
     for link in [Link::Connected, Link::Reconnect] {
