@@ -213,17 +213,53 @@ fn only_a_trust_bundle_counts_for_connections_that_the_new_listener_refuses() {
 }
 
 #[test]
-fn a_secret_counts_if_the_matcher_of_its_listener_changes() {
-    let listener = |chain: &str, cluster| {
+fn only_a_trust_bundle_counts_if_all_chains_have_the_same_socket() {
+    let matching = |criteria: &str, secret| {
+        let fields = tls_proxy(secret, "", "web");
+        format!("filter_chains {{ filter_chain_match {{ {criteria} }} {fields} }}")
+    };
+    let old = matching("", "site");
+    let bundle = secret("validation_context { trusted_ca");
+    for criteria in [
+        "destination_port { value: 5432 }",
+        "prefix_ranges { address_prefix: '10.0.0.1' prefix_len { value: 32 } }",
+        "application_protocols: 'h2'",
+    ] {
+        let beside = |secret| {
+            let new = format!("{old} {}", matching(criteria, secret));
+            (LISTENER, "l", [old.clone(), new])
+        };
+        assert!(!uses(beside("site"), &renewal()), "{criteria}");
+        assert!(uses(beside("site"), &bundle), "{criteria}");
+        assert!(uses(beside("other"), &renewal()), "{criteria}");
+    }
+}
+
+#[test]
+fn a_secret_counts_if_a_changed_matcher_can_select_another_socket() {
+    let listener = |chain: &str, cluster, more: &str| {
         let fields = tls_proxy("site", "", cluster);
         format!(
-            "filter_chains {{ name: 'a' {fields} }}
+            "filter_chains {{ name: 'a' {fields} }} {more}
              filter_chain_matcher {{ on_no_match {{ action {{ name: '{chain}' }} }} }}"
         )
     };
-    let changes = |new| uses((LISTENER, "l", [listener("a", "old"), new]), &renewal());
-    assert!(changes(listener("b", "old")));
-    assert!(!changes(listener("a", "new")));
+    let second = |secret| {
+        format!(
+            "filter_chains {{ name: 'b' {} }}",
+            tls_proxy(secret, "", "web")
+        )
+    };
+    for (more, counts) in [
+        (second("other"), true),
+        ("fcds_config { config_source @ADS }".to_owned(), true),
+        (second("site"), false),
+    ] {
+        let old = listener("a", "old", &more);
+        let changes = |new| uses((LISTENER, "l", [old.clone(), new]), &renewal());
+        assert_eq!(changes(listener("b", "old", &more)), counts, "{more}");
+        assert!(!changes(listener("a", "new", &more)), "{more}");
+    }
 }
 
 #[test]
