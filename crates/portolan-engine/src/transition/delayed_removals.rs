@@ -16,11 +16,11 @@ use portolan_core::{Name, ResourceSet};
 
 use super::changes::TypeChange;
 use super::client_state::Status;
-use super::clocks::{PreviousClocks, RemovalClock};
 use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
 use super::known_clusters::KnownClusters;
 use super::plan::{Plan, RemovalDetails};
+use super::reconnect::clocks::{PreviousClocks, RemovalClock};
 use super::used_clusters::{KeptOfType, used_removed_clusters};
 use crate::{RemovalDelay, RemovalDelayEnd};
 

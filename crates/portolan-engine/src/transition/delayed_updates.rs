@@ -14,14 +14,14 @@ use core::time::Duration;
 
 use portolan_core::{ResourceSet, TypeUrl};
 
-use super::acked_sets::AckedSets;
 use super::changes::{ChangedTypes, TypeChange};
 use super::client_state::ClientState;
-use super::clocks::PreviousClocks;
 use super::context::Context;
 use super::known_clusters::KnownClusters;
 use super::new_clusters::{NewClusterSearch, NewClusters};
 use super::plan::Plan;
+use super::reconnect::acked_sets::AckedSets;
+use super::reconnect::clocks::PreviousClocks;
 use super::times::{Limit, earliest};
 use super::units::Unit;
 use super::update_reports::{UpdateReports, stepped_aside};

@@ -12,10 +12,10 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::TypeChange;
 use super::client_state::{ClientState, Status};
-use super::clocks::{PreviousClocks, RemovalClock};
 use super::context::Context;
 use super::plan::{Key, Plan};
 use super::preconditions::patterns_of;
+use super::reconnect::clocks::{PreviousClocks, RemovalClock};
 use super::times::SafeTimes;
 use crate::{RemovalDelay, RemovalDelayEnd};
 

@@ -20,7 +20,7 @@ use portolan_core::{Name, Resource, ResourceSet, Snapshot, Version, View};
 use super::changes::TypeChange;
 use super::client_state::{ClientState, Status};
 use super::context::{Context, clusters_of};
-use super::resumed_resources::clusters_of_version;
+use super::reconnect::resumed_resources::clusters_of_version;
 use super::times::RESUME_TIME;
 use crate::Nonce;
 

@@ -11,7 +11,6 @@ use portolan_core::{Draining, Name, Snapshot, TypeUrl};
 
 use super::changes::{ChangedTypes, TypeChange};
 use super::client_state::ClientState;
-use super::clocks::{PreviousClocks, RemovalClock};
 use super::context::Context;
 use super::delayed_removals::{ClientPast, DelayedRemovals, KeptReferrers};
 use super::draining_routes::DrainingRoutes;
@@ -19,7 +18,8 @@ use super::empty_clusters;
 use super::former_users::FormerUsers;
 use super::known_clusters::KnownClusters;
 use super::plan::{Key, Plan};
-use super::resume::Resume;
+use super::reconnect::clocks::{PreviousClocks, RemovalClock};
+use super::reconnect::resume::Resume;
 use super::times::{SafeTimes, earliest};
 use super::used_clusters::KeptOfType;
 use super::waits::Waits;

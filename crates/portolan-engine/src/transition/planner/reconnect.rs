@@ -7,13 +7,13 @@ use portolan_core::{Draining, Name, Snapshot, TypeUrl, Version, View};
 
 use super::{Permitted, Planner};
 use crate::Nonce;
-use crate::transition::claim::Claim;
 use crate::transition::client_state::ClientState;
-use crate::transition::clocks::{Clocks, PreviousClocks};
-use crate::transition::cluster_stream::ClusterStream;
 use crate::transition::context::{Context, cluster_type, clusters_of, is_cluster, may_refer};
-use crate::transition::resume::{Delayable, Resumed};
-use crate::transition::routes_first::RoutesFirst;
+use crate::transition::reconnect::claim::Claim;
+use crate::transition::reconnect::clocks::{Clocks, PreviousClocks};
+use crate::transition::reconnect::cluster_stream::ClusterStream;
+use crate::transition::reconnect::resume::{Delayable, Resumed};
+use crate::transition::reconnect::routes_first::RoutesFirst;
 
 impl Planner {
     /// Handles the first request for a type.

@@ -2,7 +2,7 @@ use alloc::format;
 use alloc::string::String;
 
 use super::bed::Bed;
-use crate::transition::resumed_resources::MAX_SURPLUS;
+use crate::transition::reconnect::resumed_resources::MAX_SURPLUS;
 
 #[test]
 fn a_reconnecting_client_continues_from_its_versions() {

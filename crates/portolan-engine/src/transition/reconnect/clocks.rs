@@ -9,24 +9,24 @@ use core::time::Duration;
 use portolan_core::{Name, Snapshot, TypeUrl};
 
 use super::cluster_stream::ClusterStream;
-use super::known_clusters::AnsweredClusters;
-use super::plan::Key;
-use super::waits::{BYTES_PER_NAME, Waits};
+use crate::transition::known_clusters::AnsweredClusters;
+use crate::transition::plan::Key;
+use crate::transition::waits::{BYTES_PER_NAME, Waits};
 
 /// The clocks of a stream's delays, for its next stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Clocks {
-    pub(super) waits: Waits,
-    pub(super) removals: BTreeMap<Key, RemovalClock>,
+    pub(in crate::transition) waits: Waits,
+    pub(in crate::transition) removals: BTreeMap<Key, RemovalClock>,
     /// A unit was sent before its clusters were active, and they may still be warming. The client's version of it may not work,
     /// so no unit waits while the client reconnects.
-    pub(super) has_stepped_aside: bool,
+    pub(in crate::transition) has_stepped_aside: bool,
     /// Whether the next stream can expect a request for clusters.
-    pub(super) cluster_stream: ClusterStream,
+    pub(in crate::transition) cluster_stream: ClusterStream,
     /// The client has not answered a response with clusters. If one of them is warming, the next stream starts without clusters.
-    pub(super) may_be_warming: bool,
+    pub(in crate::transition) may_be_warming: bool,
     /// The clusters that are active meanwhile, if the server knows them.
-    pub(super) answered_clusters: Option<AnsweredClusters>,
+    pub(in crate::transition) answered_clusters: Option<AnsweredClusters>,
 }
 
 impl Clocks {
@@ -55,33 +55,33 @@ impl Clocks {
 
 /// The times of one delayed removal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct RemovalClock {
+pub(in crate::transition) struct RemovalClock {
     /// The start of the time limit for a client that does not answer or unsubscribe.
-    pub(super) since: Option<Duration>,
+    pub(in crate::transition) since: Option<Duration>,
     /// The end of the grace period or drain time, once it has started.
-    pub(super) due: Option<Duration>,
+    pub(in crate::transition) due: Option<Duration>,
 }
 
 /// The clocks of the client's previous stream, until the client has requested all its types on this one.
 #[derive(Debug, Default)]
-pub(super) struct PreviousClocks(Option<Box<Clocks>>);
+pub(in crate::transition) struct PreviousClocks(Option<Box<Clocks>>);
 
 impl PreviousClocks {
-    pub(super) fn new(clocks: Box<Clocks>) -> Self {
+    pub(in crate::transition) fn new(clocks: Box<Clocks>) -> Self {
         Self(Some(clocks))
     }
 
-    pub(super) fn forget(&mut self) {
+    pub(in crate::transition) fn forget(&mut self) {
         self.0 = None;
     }
 
     /// A copy of all clocks.
-    pub(super) fn clocks(&self) -> Clocks {
+    pub(in crate::transition) fn clocks(&self) -> Clocks {
         self.0.as_deref().cloned().unwrap_or_default()
     }
 
     /// A copy of the clocks of the delayed units.
-    pub(super) fn waits(&self) -> Waits {
+    pub(in crate::transition) fn waits(&self) -> Waits {
         match &self.0 {
             Some(clocks) => clocks.waits.clone(),
             None => Waits::default(),
@@ -89,7 +89,7 @@ impl PreviousClocks {
     }
 
     /// See [`Waits::are_under`].
-    pub(super) fn waited_under(
+    pub(in crate::transition) fn waited_under(
         &self,
         snapshot: &Snapshot,
         matters: impl Fn(&TypeUrl) -> bool,
@@ -98,24 +98,28 @@ impl PreviousClocks {
         clocks.is_some_and(|clocks| clocks.waits.are_under(snapshot, matters))
     }
 
-    pub(super) fn has_stepped_aside(&self) -> bool {
+    pub(in crate::transition) fn has_stepped_aside(&self) -> bool {
         self.0
             .as_ref()
             .is_some_and(|clocks| clocks.has_stepped_aside)
     }
 
-    pub(super) fn answered_clusters(&self) -> Option<&AnsweredClusters> {
+    pub(in crate::transition) fn answered_clusters(&self) -> Option<&AnsweredClusters> {
         self.0.as_ref()?.answered_clusters.as_ref()
     }
 
     /// The clock of a resource whose removal the stream delayed.
-    pub(super) fn removal_clock(&self, url: &TypeUrl, name: &Name) -> Option<RemovalClock> {
+    pub(in crate::transition) fn removal_clock(
+        &self,
+        url: &TypeUrl,
+        name: &Name,
+    ) -> Option<RemovalClock> {
         let clocks = self.0.as_ref()?;
         clocks.removals.get(&(url.clone(), name.clone())).copied()
     }
 
     /// The resources of a type whose removal the stream delayed.
-    pub(super) fn removals(&self, url: &TypeUrl) -> impl Iterator<Item = &Name> {
+    pub(in crate::transition) fn removals(&self, url: &TypeUrl) -> impl Iterator<Item = &Name> {
         let keys = self.0.iter().flat_map(|clocks| clocks.removals.keys());
         keys.filter(move |(type_url, _)| type_url == url)
             .map(|(_, name)| name)

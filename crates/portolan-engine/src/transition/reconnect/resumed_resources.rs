@@ -19,22 +19,22 @@ use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, TypeUrl, Versi
 use portolan_references::inputs::INPUT_TYPES;
 
 use super::claim::Claim;
-use super::client_state::ClientState;
-use super::context::{Context, is_cluster};
 use super::other_replica::with_delayed_removals;
-use super::plan::Plan;
 use crate::Variant;
 use crate::response::version;
+use crate::transition::client_state::ClientState;
+use crate::transition::context::{Context, is_cluster};
+use crate::transition::plan::Plan;
 
 /// By how many names a client may exceed the largest known set. Each unknown name costs a hash, and several lookups in each
 /// turn of a transition, and a client can invent names.
-pub(super) const MAX_SURPLUS: usize = 4096;
+pub(in crate::transition) const MAX_SURPLUS: usize = 4096;
 
 /// The client's resources of a type, or `None` if they are unknown.
 ///
 /// `permitted_routes` is the version of the route configurations at the end of the previous stream. `resumed_clusters` are the
 /// clusters with which the client reconnected.
-pub(super) fn reconstruct(
+pub(in crate::transition) fn reconstruct(
     cx: &Context<'_>,
     client: &dyn ClientState,
     claim: &Claim,
@@ -93,7 +93,7 @@ pub(super) fn reconstruct(
 }
 
 /// The set that a SotW client ACKed last, if the server knows its version.
-pub(super) fn acked_set(
+pub(in crate::transition) fn acked_set(
     cx: &Context<'_>,
     client: &dyn ClientState,
     claim: &Claim,
@@ -110,7 +110,7 @@ pub(super) fn acked_set(
 }
 
 /// The clusters of a response with this version, if the server knows them.
-pub(super) fn clusters_of_version(
+pub(in crate::transition) fn clusters_of_version(
     cx: &Context<'_>,
     view: &dyn View,
     version: &str,
@@ -126,7 +126,7 @@ pub(super) fn clusters_of_version(
 /// are missing. Unless the client has these resources, they are new to it, regardless of when it subscribes to them.
 ///
 /// Costs O(clusters) before the client requests clusters.
-pub(super) fn referrers_of_new_clusters(
+pub(in crate::transition) fn referrers_of_new_clusters(
     cx: &Context<'_>,
     url: &TypeUrl,
     resumed_clusters: Option<&ResourceSet>,
@@ -187,7 +187,7 @@ fn new_clusters(cx: &Context<'_>, resumed_clusters: Option<&ResourceSet>) -> Vec
 ///
 /// Envoy requests clusters only when none is warming, so the delay also holds back all changes of clusters. It is therefore
 /// limited to the time in which units wait anyway.
-pub(super) fn keep_endpoints(cx: &Context<'_>, plan: &mut Plan) {
+pub(in crate::transition) fn keep_endpoints(cx: &Context<'_>, plan: &mut Plan) {
     let Some(client) = cx.endpoints() else {
         return;
     };

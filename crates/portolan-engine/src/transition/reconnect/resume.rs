@@ -14,18 +14,18 @@ use core::time::Duration;
 
 use portolan_core::{ResourceSet, TypeUrl, Version, View};
 
-use super::changes::TypeChange;
 use super::claim::Claim;
-use super::client_state::ClientState;
-use super::context::{Context, is_cluster};
 use super::resumed_inputs::ResumedInputs;
-use super::times::RESUME_TIME;
-use super::units::Knowledge;
 use super::{other_replica, resumed_resources};
+use crate::transition::changes::TypeChange;
+use crate::transition::client_state::ClientState;
+use crate::transition::context::{Context, is_cluster};
+use crate::transition::times::RESUME_TIME;
+use crate::transition::units::Knowledge;
 
 /// The changes that the server may delay for a reconnecting client, from the most to the fewest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Delayable {
+pub(in crate::transition) enum Delayable {
     All,
     /// The client requested further referrers. They may use clusters that an earlier plan of this stream replaced.
     IntactUnits,
@@ -36,18 +36,18 @@ pub(super) enum Delayable {
 }
 
 /// The resources of one type that a reconnecting client has.
-pub(super) struct Resumed<'a> {
-    pub(super) client: &'a dyn ClientState,
-    pub(super) reports_version: bool,
+pub(in crate::transition) struct Resumed<'a> {
+    pub(in crate::transition) client: &'a dyn ClientState,
+    pub(in crate::transition) reports_version: bool,
     /// `None` if the resources are unknown.
-    pub(super) set: Option<ResourceSet>,
+    pub(in crate::transition) set: Option<ResourceSet>,
     /// The set that a SotW client ACKed last, if `set` has resources in an unknown version.
-    pub(super) acked: Option<ResourceSet>,
+    pub(in crate::transition) acked: Option<ResourceSet>,
 }
 
 /// The progress of a reconnect.
 #[derive(Debug, Default)]
-pub(super) struct Resume {
+pub(in crate::transition) struct Resume {
     /// The claim of each requested type. After the request for clusters, the next plan that is not paused reads and removes them.
     claims: Vec<(TypeUrl, Claim)>,
     /// Whether a claim was added since the last plan.
@@ -63,54 +63,54 @@ pub(super) struct Resume {
     /// The route configurations that were permitted at the end of the previous stream.
     permitted_routes: Option<Version>,
     /// Kept until the reconnect is over.
-    pub(super) inputs: ResumedInputs,
+    pub(in crate::transition) inputs: ResumedInputs,
 }
 
 impl Resume {
-    pub(super) fn add(&mut self, url: &TypeUrl, claim: Claim) {
+    pub(in crate::transition) fn add(&mut self, url: &TypeUrl, claim: Claim) {
         self.claims.reserve_exact(1);
         self.claims.push((url.clone(), claim));
         self.has_new_claim = true;
     }
 
     /// Makes the next plan treat the client as a new one.
-    pub(super) fn forget_claims(&mut self) {
+    pub(in crate::transition) fn forget_claims(&mut self) {
         self.claims = Vec::new();
         self.inputs = ResumedInputs::default();
         self.has_new_claim = true;
     }
 
-    pub(super) fn permitted_routes(&self) -> Option<&Version> {
+    pub(in crate::transition) fn permitted_routes(&self) -> Option<&Version> {
         self.permitted_routes.as_ref()
     }
 
-    pub(super) fn set_permitted_routes(&mut self, version: Option<Version>) {
+    pub(in crate::transition) fn set_permitted_routes(&mut self, version: Option<Version>) {
         self.permitted_routes = version;
     }
 
-    pub(super) fn has_new_claim(&self) -> bool {
+    pub(in crate::transition) fn has_new_claim(&self) -> bool {
         self.has_new_claim
     }
 
     /// Whether the client may have resources of types that it has not requested yet.
-    pub(super) fn is_running(&self, now: Duration) -> bool {
+    pub(in crate::transition) fn is_running(&self, now: Duration) -> bool {
         self.until.is_some_and(|until| now < until)
     }
 
     /// The clusters from the earlier stream, while the client reconnects.
-    pub(super) fn clusters(&self) -> Option<&ResourceSet> {
+    pub(in crate::transition) fn clusters(&self) -> Option<&ResourceSet> {
         self.clusters.as_ref()
     }
 
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(in crate::transition) fn deadline(&self) -> Option<Duration> {
         self.until.or(self.paused_until)
     }
 
-    pub(super) fn is_paused(&self) -> bool {
+    pub(in crate::transition) fn is_paused(&self) -> bool {
         self.paused_until.is_some()
     }
 
-    pub(super) fn expire(&mut self, now: Duration) {
+    pub(in crate::transition) fn expire(&mut self, now: Duration) {
         if self.paused_until.is_some_and(|until| until <= now) {
             // The next plan reads the claim for clusters again.
             self.has_new_claim = true;
@@ -127,12 +127,16 @@ impl Resume {
     }
 
     /// Whether the client's resources of this type are unknown, and the client has not requested clusters yet.
-    pub(super) fn is_unknown(&self, client: &dyn ClientState) -> bool {
+    pub(in crate::transition) fn is_unknown(&self, client: &dyn ClientState) -> bool {
         self.claim(client) == Some(&Claim::Unknown) && client.delivered().base().is_none()
     }
 
     /// How much the server knows of the client's previous resources.
-    pub(super) fn knowledge(&self, cx: &Context<'_>, changes: &[TypeChange<'_>]) -> Knowledge {
+    pub(in crate::transition) fn knowledge(
+        &self,
+        cx: &Context<'_>,
+        changes: &[TypeChange<'_>],
+    ) -> Knowledge {
         if cx.referrers().any(|client| self.is_unknown(client)) {
             return Knowledge::UnknownType;
         }
@@ -147,7 +151,7 @@ impl Resume {
     }
 
     /// Whether the client has resources from an earlier stream, but has not requested clusters yet.
-    pub(super) fn has_claims(&self) -> bool {
+    pub(in crate::transition) fn has_claims(&self) -> bool {
         self.claims
             .iter()
             .any(|(_, claim)| *claim != Claim::Nothing)
@@ -155,7 +159,7 @@ impl Resume {
 
     /// Whether the client will request clusters that it has from an earlier stream. Envoy requests endpoints and listeners
     /// first while one of its clusters is warming.
-    pub(super) fn expects_clusters(&self, cx: &Context<'_>) -> bool {
+    pub(in crate::transition) fn expects_clusters(&self, cx: &Context<'_>) -> bool {
         let listeners = cx.referrers().filter(|client| client.is_wildcard());
         for client in listeners.chain(cx.endpoints()) {
             if self
@@ -169,7 +173,7 @@ impl Resume {
     }
 
     /// Returns the client's resources of the types that were not sent on this stream yet.
-    pub(super) fn read_claims<'a>(
+    pub(in crate::transition) fn read_claims<'a>(
         &mut self,
         cx: &Context<'a>,
         view: &dyn View,

@@ -14,8 +14,8 @@ use alloc::vec::Vec;
 
 use portolan_core::{Resource, ResourceSet, View};
 
-use super::client_state::ClientState;
-use super::context::Context;
+use crate::transition::client_state::ClientState;
+use crate::transition::context::Context;
 
 /// The number of consecutive publications whose removals can be delayed together.
 const MAX_PUBLICATIONS: usize = 16;
@@ -23,7 +23,7 @@ const MAX_PUBLICATIONS: usize = 16;
 const MAX_ADDED: usize = 512;
 
 /// Searches the set with this version. `published` starts with the newest set.
-pub(super) fn with_delayed_removals<'a>(
+pub(in crate::transition) fn with_delayed_removals<'a>(
     published: impl Iterator<Item = &'a ResourceSet>,
     version: &str,
 ) -> Option<ResourceSet> {
@@ -57,7 +57,7 @@ pub(super) fn with_delayed_removals<'a>(
 }
 
 /// The clusters that recent publications removed, newest first, if a subscription to their endpoints identifies them.
-pub(super) fn removed_clusters(cx: &Context<'_>, view: &dyn View) -> Vec<Resource> {
+pub(in crate::transition) fn removed_clusters(cx: &Context<'_>, view: &dyn View) -> Vec<Resource> {
     let mut removed = Vec::new();
     let Some(published) = cx.published_clusters() else {
         return removed;
@@ -89,7 +89,10 @@ fn has_own_endpoints(cx: &Context<'_>, published: &ResourceSet, cluster: &Resour
 }
 
 /// The published and `removed` clusters whose endpoints the client subscribes to, unless none of them was removed.
-pub(super) fn by_endpoints(cx: &Context<'_>, removed: Vec<Resource>) -> Option<ResourceSet> {
+pub(in crate::transition) fn by_endpoints(
+    cx: &Context<'_>,
+    removed: Vec<Resource>,
+) -> Option<ResourceSet> {
     let published = cx.published_clusters()?;
     let endpoints = cx.endpoints()?;
     if !removed

@@ -8,20 +8,20 @@ use alloc::vec::Vec;
 
 use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
 
-use super::changes::TypeChange;
+use crate::transition::changes::TypeChange;
 
 /// The set of each type that a reconnected SotW client ACKed last.
 #[derive(Debug, Default)]
-pub(super) struct AckedSets(Vec<(TypeUrl, ResourceSet)>);
+pub(in crate::transition) struct AckedSets(Vec<(TypeUrl, ResourceSet)>);
 
 impl AckedSets {
-    pub(super) fn insert(&mut self, url: &TypeUrl, set: ResourceSet) {
+    pub(in crate::transition) fn insert(&mut self, url: &TypeUrl, set: ResourceSet) {
         self.0.retain(|(other, _)| other != url);
         self.0.push((url.clone(), set));
     }
 
     /// The version of a changed resource that the client most likely uses.
-    pub(super) fn old_version<'a>(
+    pub(in crate::transition) fn old_version<'a>(
         &'a self,
         change: &'a TypeChange<'_>,
         name: &Name,
@@ -34,7 +34,7 @@ impl AckedSets {
     }
 
     /// Replaces the unknown versions in a snapshot by the ACKed ones.
-    pub(super) fn fill_in(&self, mut snapshot: Snapshot) -> Snapshot {
+    pub(in crate::transition) fn fill_in(&self, mut snapshot: Snapshot) -> Snapshot {
         for (url, acked) in &self.0 {
             let Some(set) = snapshot.set(url) else {
                 continue;

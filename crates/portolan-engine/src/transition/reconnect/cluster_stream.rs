@@ -17,11 +17,11 @@
 
 use core::time::Duration;
 
-use super::context::Context;
+use crate::transition::context::Context;
 
 /// The source of a client's clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum ClusterStream {
+pub(in crate::transition) enum ClusterStream {
     #[default]
     Unknown,
     /// The client requested clusters on its previous stream, but not yet on this one.
@@ -33,7 +33,7 @@ pub(super) enum ClusterStream {
 
 /// The knowledge of one stream about the request for clusters.
 #[derive(Debug, Default)]
-pub(super) struct ClusterRequest {
+pub(in crate::transition) struct ClusterRequest {
     stream: ClusterStream,
     /// Only while the stream of clusters is [unknown](ClusterStream::Unknown).
     awaited_since: Option<Duration>,
@@ -42,20 +42,20 @@ pub(super) struct ClusterRequest {
 }
 
 impl ClusterRequest {
-    pub(super) fn stream(&self) -> ClusterStream {
+    pub(in crate::transition) fn stream(&self) -> ClusterStream {
         self.stream
     }
 
     /// Takes the answer of the previous stream.
-    pub(super) fn restore(&mut self, stream: ClusterStream) {
+    pub(in crate::transition) fn restore(&mut self, stream: ClusterStream) {
         self.stream = stream;
     }
 
-    pub(super) fn note_requested(&mut self) {
+    pub(in crate::transition) fn note_requested(&mut self) {
         self.conclude(ClusterStream::Requested);
     }
 
-    pub(super) fn note_elsewhere(&mut self) {
+    pub(in crate::transition) fn note_elsewhere(&mut self) {
         self.conclude(ClusterStream::Elsewhere);
     }
 
@@ -66,12 +66,12 @@ impl ClusterRequest {
     }
 
     /// Whether the server waits for the request, and the client may lack published clusters meanwhile.
-    pub(super) fn is_missed(&self) -> bool {
+    pub(in crate::transition) fn is_missed(&self) -> bool {
         self.is_missed
     }
 
     /// When a missed request is overdue, unless it is already.
-    pub(super) fn deadline(&self, cx: &Context<'_>) -> Option<Duration> {
+    pub(in crate::transition) fn deadline(&self, cx: &Context<'_>) -> Option<Duration> {
         let since = self.awaited_since?;
         if !self.is_missed || self.is_overdue(cx) {
             return None;
@@ -80,12 +80,12 @@ impl ClusterRequest {
     }
 
     /// Whether the server waits for a request that may never come.
-    pub(super) fn is_awaited(&self) -> bool {
+    pub(in crate::transition) fn is_awaited(&self) -> bool {
         self.awaited_since.is_some()
     }
 
     /// Starts the wait for the request, unless it is running.
-    pub(super) fn start_waiting(&mut self, cx: &Context<'_>) {
+    pub(in crate::transition) fn start_waiting(&mut self, cx: &Context<'_>) {
         self.awaited_since.get_or_insert(cx.now);
         // A client that requests only endpoints has its clusters from elsewhere, even if they are published.
         let has_listeners = cx.referrers().any(|client| client.is_wildcard());
@@ -94,7 +94,7 @@ impl ClusterRequest {
     }
 
     /// Whether a warming Envoy would have requested clusters by now.
-    pub(super) fn is_overdue(&self, cx: &Context<'_>) -> bool {
+    pub(in crate::transition) fn is_overdue(&self, cx: &Context<'_>) -> bool {
         let Some(since) = self.awaited_since else {
             return false;
         };

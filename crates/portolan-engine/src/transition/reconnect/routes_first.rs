@@ -8,15 +8,15 @@ use core::time::Duration;
 
 use portolan_core::{Reference, Strength, TypeUrl};
 
-use super::client_state::ClientState;
-use super::context::Context;
-use super::times::RESUME_TIME;
 use crate::Variant;
+use crate::transition::client_state::ClientState;
+use crate::transition::context::Context;
+use crate::transition::times::RESUME_TIME;
 
 /// Whether the first response with clusters waits until the client has ACKed its routes. The client deletes a subscribed
 /// cluster that is missing in this response, although its previous routes may still refer to the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum RoutesFirst {
+pub(in crate::transition) enum RoutesFirst {
     #[default]
     No,
     /// The client reconnected, and has clusters from an earlier stream.
@@ -43,7 +43,11 @@ enum RouteProgress {
 
 impl RoutesFirst {
     /// Decides whether the response with clusters waits.
-    pub(super) fn delays(&mut self, cx: &Context<'_>, clusters: &dyn ClientState) -> bool {
+    pub(in crate::transition) fn delays(
+        &mut self,
+        cx: &Context<'_>,
+        clusters: &dyn ClientState,
+    ) -> bool {
         if !deletes_any(cx, clusters) {
             *self = Self::No;
         }
@@ -51,7 +55,7 @@ impl RoutesFirst {
     }
 
     /// Whether the client has answered the listeners and routes for which the response waits.
-    pub(super) fn is_outdated(&self, cx: &Context<'_>) -> bool {
+    pub(in crate::transition) fn is_outdated(&self, cx: &Context<'_>) -> bool {
         self.awaits_acks() && progress(cx) != RouteProgress::InFlight
     }
 
@@ -85,19 +89,19 @@ impl RoutesFirst {
     }
 
     /// Whether a response waits, and the client had not ACKed its routes at the last review.
-    pub(super) fn awaits_acks(&self) -> bool {
+    pub(in crate::transition) fn awaits_acks(&self) -> bool {
         matches!(self, Self::Waits { acked: None, .. })
     }
 
     /// Whether it is time to review the response again. Returns `true` once.
-    pub(super) fn expire(&mut self, now: Duration) -> bool {
+    pub(in crate::transition) fn expire(&mut self, now: Duration) -> bool {
         match self {
             Self::Waits { deadline, .. } => deadline.take_if(|at| *at <= now).is_some(),
             _ => false,
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    pub(in crate::transition) fn deadline(&self) -> Option<Duration> {
         match self {
             Self::Waits { deadline, .. } => *deadline,
             _ => None,

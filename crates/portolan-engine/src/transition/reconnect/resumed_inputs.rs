@@ -1,4 +1,4 @@
-//! Finds the [inputs](super::inputs) that changed while a client was disconnected.
+//! Finds the [inputs](crate::transition::inputs) that changed while a client was disconnected.
 //!
 //! The client can receive the published secrets and layers before it requests its listeners, so the last permitted snapshot does not
 //! show their change. The server also keeps no earlier versions of them, and assumes the worst where a claim leaves a doubt:
@@ -20,15 +20,15 @@ use portolan_core::{ResourceSet, TypeUrl};
 use portolan_references::inputs::{ChangedInputs, INPUT_TYPES};
 
 use super::clocks::PreviousClocks;
-use super::context::Context;
-use super::inputs::InputUsers;
-use super::units::{Obstacle, Unit};
 use crate::StepAsideReason::InputChanged;
+use crate::transition::context::Context;
+use crate::transition::inputs::InputUsers;
+use crate::transition::units::{Obstacle, Unit};
 
 /// The secrets and runtime layers that a reconnecting client has missed. It holds names only, so that no replaced secret stays in
 /// memory.
 #[derive(Debug, Default)]
-pub(super) struct ResumedInputs {
+pub(in crate::transition) struct ResumedInputs {
     /// The difference between each claim and the publication at the time of its request. `None` if the claimed versions are unknown.
     missed: Vec<(TypeUrl, Option<ChangedInputs>)>,
     /// Whether the previous stream has already checked these inputs. The plans of this stream then see each further change.
@@ -36,17 +36,17 @@ pub(super) struct ResumedInputs {
 }
 
 impl ResumedInputs {
-    pub(super) fn has_claims(&self) -> bool {
+    pub(in crate::transition) fn has_claims(&self) -> bool {
         !self.missed.is_empty()
     }
 
     /// Whether this is a type of inputs whose claim was not read yet.
-    pub(super) fn awaits(&self, url: &TypeUrl) -> bool {
+    pub(in crate::transition) fn awaits(&self, url: &TypeUrl) -> bool {
         INPUT_TYPES.contains(url) && self.missed.iter().all(|(other, _)| other != url)
     }
 
     /// Notes the client's resources of a type, if they are known.
-    pub(super) fn insert(
+    pub(in crate::transition) fn insert(
         &mut self,
         cx: &Context<'_>,
         url: &TypeUrl,
@@ -62,7 +62,11 @@ impl ResumedInputs {
     }
 
     /// Notes whether units waited on the previous stream under the inputs and referrers that are published now.
-    pub(super) fn review(&mut self, cx: &Context<'_>, previous_stream: &PreviousClocks) {
+    pub(in crate::transition) fn review(
+        &mut self,
+        cx: &Context<'_>,
+        previous_stream: &PreviousClocks,
+    ) {
         let matters = |url: &TypeUrl| {
             INPUT_TYPES.contains(url) || cx.is_referrer(&cx.config.types().get(url))
         };
@@ -72,12 +76,12 @@ impl ResumedInputs {
     }
 
     /// Notes that the remembered stream may belong to another process.
-    pub(super) fn distrust_previous_stream(&mut self) {
+    pub(in crate::transition) fn distrust_previous_stream(&mut self) {
         self.are_checked = false;
     }
 
     /// Marks the units of a reconnecting client whose old version may combine with a new input.
-    pub(super) fn mark(&self, users: &InputUsers<'_, '_>, units: &mut [Unit]) {
+    pub(in crate::transition) fn mark(&self, users: &InputUsers<'_, '_>, units: &mut [Unit]) {
         let mut inputs = ChangedInputs::default();
         if !self.are_checked {
             self.add_missed(users.cx, &mut inputs);
