@@ -31,11 +31,20 @@ pub(crate) const LOCAL_ACTIONS: [At; 4] = [
 ];
 
 /// The fields by which a route, and one of its weighted clusters, configure the extensions that see a request.
-pub(crate) const ROUTE_OVERRIDES: [At; 2] = [
-    At("typed_per_filter_config", 13),
-    At("route_specifiers", 21),
-];
+pub(crate) const ROUTE_OVERRIDES: [At; 2] = [FILTER_OVERRIDES, At("route_specifiers", 21)];
+pub(crate) const FILTER_OVERRIDES: At = At("typed_per_filter_config", 13);
 pub(crate) const WEIGHT_OVERRIDES: At = At("typed_per_filter_config", 10);
+
+/// The share of requests that a `RouteMatch` or a mirror selects, and the runtime key in it.
+pub(crate) const MATCH_FRACTION: At = At("runtime_fraction", 9);
+pub(crate) const MIRROR_FRACTION: At = At("runtime_fraction", 3);
+pub(crate) const FRACTION_KEY: At = At("runtime_key", 2);
+
+/// The start of the runtime keys of a `WeightedCluster`.
+pub(crate) const WEIGHT_KEY_PREFIX: At = At("runtime_key_prefix", 2);
+
+/// Whether a `RouteAction` takes the `Host` header from the endpoint.
+pub(crate) const AUTO_HOST_REWRITE: At = At("auto_host_rewrite", 7);
 
 /// The timeouts and retries of a `RouteAction`. They have no effect on where a request goes, or on whether it is allowed.
 pub(crate) const ROUTE_TUNING: [At; 9] = [
@@ -75,11 +84,12 @@ mod tests {
 
     #[test]
     fn the_fields_of_routing_match_the_schema() {
-        let messages: [(&str, &[At]); 11] = [
+        let messages: [(&str, &[At]); 12] = [
             ("VirtualHost", &HOST_RESTRICTIONS),
             ("RouteConfiguration", &[SHARED_MIRRORS, SHARED_PLUGINS]),
             ("VirtualHost", &[HOST_MIRRORS]),
-            ("RouteAction", &[ROUTE_MIRRORS]),
+            ("RouteAction", &[ROUTE_MIRRORS, AUTO_HOST_REWRITE]),
+            ("WeightedCluster", &[WEIGHT_KEY_PREFIX]),
             ("RouteAction.RequestMirrorPolicy", &[MIRROR_HEADER]),
             ("Route", &[ROUTE_MATCH, ROUTE_NAME]),
             ("Route", &LOCAL_ACTIONS),
@@ -96,6 +106,10 @@ mod tests {
         }
         let route_match = described("envoy.config.route.v3.RouteMatch");
         assert_eq!(at_end(&route_match, &[PATH_REGEX, REGEX]), Kind::String);
+        let mirror = described("envoy.config.route.v3.RouteAction.RequestMirrorPolicy");
+        for (message, fraction) in [(&route_match, MATCH_FRACTION), (&mirror, MIRROR_FRACTION)] {
+            assert_eq!(at_end(message, &[fraction, FRACTION_KEY]), Kind::String);
+        }
         let specifiers = route_match.oneofs().next().unwrap().fields().count();
         assert_eq!(specifiers, PATH_SPECIFIERS.len());
         let route = described("envoy.config.route.v3.Route");
