@@ -51,7 +51,8 @@ impl Socket {
                 && is_shared)
     }
 
-    /// A text that is equal for the addresses that Envoy rejects as duplicates. `None` if the address can have no duplicate.
+    /// A text that is equal for the addresses that Envoy rejects as duplicates (`ListenerImpl::hasDuplicatedAddress`). `None` if the
+    /// address can have no duplicate.
     fn bound(&self, binds: bool) -> Result<Option<String>, Malformed> {
         let (host, port) = read(&self.encoded)?;
         let (Some(socket), Some(port)) = (wire::get_bytes(&self.encoded, 1)?, port) else {

@@ -71,7 +71,8 @@ impl<'a> Shares<'a> {
     }
 }
 
-/// The weight in an entry of `weighted_clusters`: a wrapper in a route, and a number in a TCP proxy. Envoy rejects an entry without one.
+/// The weight in an entry of `weighted_clusters`: a wrapper in a route, and a number in a TCP proxy. Envoy rejects an entry without one
+/// (the constructor of `WeightedClustersConfigEntry`).
 pub(super) fn weight_of(entry: &[u8]) -> Result<u32, Malformed> {
     let weight = match wire::get_bytes(entry, WEIGHT.1)? {
         Some(wrapper) => wire::get_varint(wrapper, 1)?.unwrap_or(0),

@@ -48,7 +48,8 @@ impl Subset {
         &self.cluster
     }
 
-    /// Whether the cluster has a selector for these labels. Otherwise Envoy ignores them, or uses its fallback.
+    /// Whether the cluster has a selector for these labels. Otherwise Envoy ignores them, or uses its fallback
+    /// (`SubsetLoadBalancer::chooseHostIteration`).
     pub(super) fn exists_in(&self, cluster: &[u8]) -> Result<bool, Malformed> {
         let own = BTreeSet::from_iter(self.labels.keys().map(Vec::as_slice));
         let mut selectors = selectors(cluster)?.into_iter();

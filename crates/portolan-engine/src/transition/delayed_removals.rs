@@ -118,7 +118,8 @@ impl DelayedRemovals {
                 && let Some(cluster) = change.from.get(name)
                 && past.known_clusters.was_never_active(cx, cluster)
             {
-                // No connection uses the cluster. While it warms, Envoy ACKs no clusters, and requests none after a reconnect.
+                // No connection uses the cluster. While it warms, Envoy ACKs no clusters, and requests none after a reconnect
+                // (`ClusterManagerImpl::updateClusterCounts`).
                 end = Some(RemovalDelayEnd::Unreferenced);
             }
             if let Some(end) = end {
@@ -425,7 +426,7 @@ pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
         {
             return true;
         }
-        // Envoy will subscribe to a route configuration that a listener refers to.
+        // Envoy will subscribe to a route configuration that a listener refers to (the constructor of `RdsRouteConfigSubscription`).
         if clusters.is_wildcard() && cx.referrers_of(url, resource.name()).next().is_some() {
             return true;
         }

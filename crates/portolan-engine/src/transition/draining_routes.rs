@@ -1,8 +1,9 @@
 //! Tracks the route configurations that connections of replaced listeners continue to use.
 //!
 //! Suppose a listener changes from the route configuration `old` to `new`, and the publication removes `old`. The connections of the
-//! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long. So `old` remains permitted, with
-//! its virtual hosts and clusters, until Envoy unsubscribes or the time limit ends.
+//! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long (its connection managers share the
+//! `RdsRouteConfigSubscription`). So `old` remains permitted, with its virtual hosts and clusters, until Envoy unsubscribes or the time
+//! limit ends.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

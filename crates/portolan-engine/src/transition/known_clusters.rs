@@ -1,6 +1,7 @@
 //! Decides whether a cluster is new to the client. Only a new cluster can be on its way (`evidence`).
 //!
-//! Envoy answers clusters only while none is warming, so it has had each cluster active that it answered or reported:
+//! Envoy answers clusters only while none is warming (`ClusterManagerImpl::updateClusterCounts`), so it has had each cluster active that
+//! it answered or reported:
 //!
 //! | the client | a cluster is not new if |
 //! |---|---|

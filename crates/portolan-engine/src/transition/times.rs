@@ -81,6 +81,7 @@ impl SafeTimes {
     /// listeners. Default 20 s: Envoy stops waiting for endpoints after 15 s, and activates the cluster without them.
     /// `Duration::MAX` sets no limit. [`Event::UpdateDelayEnded`](crate::Event::UpdateDelayEnded) reports updates that
     /// reached it.
+    // Envoy: `Utility::configSourceInitialFetchTimeout` and `EdsClusterImpl::onConfigUpdateFailed`.
     ///
     /// The limit applies while a cluster is new to the client and not active yet, or while the update only shifts requests from
     /// clusters with endpoints to empty ones. The wait for a cluster that the client NACKed has no limit. Any other wait takes at

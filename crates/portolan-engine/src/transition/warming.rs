@@ -1,8 +1,9 @@
 //! Determines from the client's ACKs whether a cluster is warming or active.
 //!
 //! The protocol has no message for that. Suppose response 7 has the new EDS clusters `fast` and `slow`, and response 8 has the endpoints
-//! of `fast`. Envoy ACKs 7 only when no cluster is warming, so `slow` holds that ACK back. But Envoy ACKs 8 at once, and it has only
-//! requested these endpoints because it took `fast`. So `fast` counts as active with the ACK of 8.
+//! of `fast`. Envoy ACKs 7 only when no cluster is warming (`ClusterManagerImpl::updateClusterCounts`), so `slow` holds that ACK back.
+//! But Envoy ACKs 8 at once, and it has only requested these endpoints because it took `fast`. So `fast` counts as active with the ACK of
+//! 8.
 //!
 //! That does not work for a cluster that also waits for health checks or secrets. [`ReadyWhen`] distinguishes these kinds.
 
@@ -30,7 +31,8 @@ pub(super) struct Warming {
     /// The last plan committed a unit early. Its turn may still send clusters, so `newest_at_early_commit` is not final yet.
     has_fresh_early_commit: bool,
     /// The clusters that a SotW client reported and that have not changed since, until it has answered. The first response of a
-    /// stream repeats them, but they stay active: Envoy requests clusters only while none is warming.
+    /// stream repeats them, but they stay active: Envoy requests clusters only while none is warming
+    /// (`ClusterManagerImpl::updateClusterCounts`).
     resumed: Option<ResourceSet>,
 }
 
@@ -165,8 +167,9 @@ impl Warming {
         let endpoints_suffice =
             has_endpoints_here && cx.facts(cluster).ready_when() == ReadyWhen::ChildAcked;
         let Some(client) = cx.clusters() else {
-            // An Envoy that reconnects while a cluster is warming requests the endpoints of its clusters, but no clusters.
-            // So this stream cannot have changed the cluster, and it is where the previous one left it.
+            // An Envoy that reconnects while a cluster is warming requests the endpoints of its clusters, but no clusters
+            // (`ClusterManagerImpl::updateClusterCounts`). So this stream cannot have changed the cluster, and it is where the previous
+            // one left it.
             return if endpoints_suffice || known.has_answered(cluster) {
                 endpoints
             } else if known.was_in_flight(cluster) {
@@ -211,7 +214,7 @@ impl Warming {
         lowest
     }
 
-    /// Up to `max` clusters that may be warming. Envoy ACKs no clusters while one of them is.
+    /// Up to `max` clusters that may be warming. Envoy ACKs no clusters while one of them is (`ClusterManagerImpl::updateClusterCounts`).
     pub(super) fn possibly_warming(
         &self,
         cx: &Context<'_>,

@@ -173,7 +173,7 @@ fn destination_port(wrapper: &[u8]) -> Vec<u8> {
     text_field(DESTINATION_PORT.1, &wrapper)
 }
 
-/// Envoy stores a chain without a protocol under the empty string, so an empty value has no field.
+/// `addFilterChainForApplicationProtocols` stores a chain without a protocol under the empty string, so an empty value has no field.
 fn text_field(number: u32, value: &[u8]) -> Vec<u8> {
     let mut field = Vec::new();
     if !value.is_empty() {
@@ -182,7 +182,7 @@ fn text_field(number: u32, value: &[u8]) -> Vec<u8> {
     field
 }
 
-/// Envoy stores a chain without a source type or source ports under 0, so that value has no field.
+/// `addFilterChainForSourceIPs` stores a chain without source ports under 0, which is also the default source type. So 0 has no field.
 fn number_field(number: u32, value: u64) -> Vec<u8> {
     let mut field = Vec::new();
     if value != 0 {

@@ -19,7 +19,7 @@ use crate::wire::{self, Malformed};
 pub(super) struct Divided {
     /// The fields other than members, or `None` if the resource does not exist.
     pub(super) rest: Option<Bytes>,
-    /// Envoy does not require unique names.
+    /// Envoy requires unique names only for the chains of a matcher (`FilterChainManagerImpl::setupFilterChainMatcher`).
     pub(super) members: BTreeMap<Name, Vec<Member>>,
     /// The members that refer to each resource, with `None` for the rest.
     pub(super) users: OnceCell<BTreeMap<Piece, Vec<Option<Name>>>>,

@@ -246,14 +246,16 @@ impl Pieces<'_> {
             if has_other_owner {
                 continue;
             }
-            // Envoy would NACK a discovered virtual host that arrives before its placeholder has left.
+            // Envoy would NACK a discovered virtual host that arrives before its placeholder has left (`RouteMatcher::RouteMatcher`
+            // rejects a duplicate domain).
             let can_close = owners
                 .iter()
                 .all(|owner| owner.member.is_some() && claim.is_valid_in(owner));
             if !can_close {
                 continue;
             }
-            // A placeholder with a destination or a name of its own must close all of it. Envoy would give the rest to the default chain.
+            // A placeholder with a destination or a name of its own must close all of it. Envoy would give the rest to the default chain
+            // (`FilterChainManagerImpl::findFilterChain`).
             if claim.name != b"*" && mixed.bucket(&claim.destination, &claim.name).is_none() {
                 claim.detail.clear();
             }

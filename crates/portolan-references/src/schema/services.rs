@@ -8,7 +8,8 @@ pub(super) static GRPC_SERVICE: Message = Message {
     discovers: None,
 };
 
-/// A `ConfigSource` with a management server. Its cluster must be in Envoy's bootstrap, so a snapshot does not need it.
+/// A `ConfigSource` with a management server. Its cluster must be in Envoy's bootstrap (`Utility::validateClusterName`), so a snapshot
+/// does not need it.
 pub(crate) static NAMED_SERVER: Message = Message {
     name: "envoy.config.core.v3.ConfigSource",
     fields: &[one("api_config_source", 2, &API_CONFIG_SOURCE)],

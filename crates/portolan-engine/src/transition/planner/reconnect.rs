@@ -36,7 +36,8 @@ impl Planner {
                 && let Some(clusters) = cluster_type(config)
                 && may_refer(client.resource_type(), clusters)
             {
-                // A new Envoy initialises its clusters before it requests listeners, so it has them from another source.
+                // A new Envoy initialises its clusters before it requests listeners (`RunHelper::RunHelper`), so it has them from another
+                // source.
                 self.cluster_request.note_elsewhere();
             }
         }
@@ -84,8 +85,8 @@ impl Planner {
         self.updates.note_stepped_aside();
     }
 
-    /// Whether the server expects that a reconnected client requests clusters. Envoy does not while a cluster is warming, so it lacks
-    /// some of the publication although it has answered all responses.
+    /// Whether the server expects that a reconnected client requests clusters. Envoy does not while a cluster is warming
+    /// (`ClusterManagerImpl::updateClusterCounts`), so it lacks some of the publication although it has answered all responses.
     pub(crate) fn awaits_clusters(&self) -> bool {
         let is_expected = self.cluster_request.stream() == ClusterStream::Expected
             && (self.resume.has_claims() || self.overriding.is_active());

@@ -1,12 +1,12 @@
 //! Finds out whether a client that has not requested clusters will request them on this stream.
 //!
-//! A reconnecting Envoy requests listeners and no clusters in two cases. Either one of its clusters is warming, and then new routes
-//! must wait. Or it gets its clusters from another stream or from its bootstrap, and then a wait protects nothing. These facts
-//! decide between the two:
+//! A reconnecting Envoy requests listeners and no clusters in two cases. Either one of its clusters is warming
+//! (`ClusterManagerImpl::updateClusterCounts` pauses CDS), and then new routes must wait. Or it gets its clusters from another stream or
+//! from its bootstrap, and then a wait protects nothing. These facts decide between the two:
 //!
 //! | fact | conclusion |
 //! |---|---|
-//! | A new process requests listeners or routes first. | elsewhere, because Envoy initialises its clusters first |
+//! | A new process requests listeners or routes first. | elsewhere, because Envoy initialises its clusters first (`RunHelper::RunHelper`) |
 //! | The client requested clusters on its previous stream. | on this stream |
 //! | The previous stream concluded that the clusters come from elsewhere. | elsewhere |
 //! | The node has a CDS stream to this server. | elsewhere |

@@ -158,7 +158,7 @@ impl Resume {
     }
 
     /// Whether the client will request clusters that it has from an earlier stream. Envoy requests endpoints and listeners
-    /// first while one of its clusters is warming.
+    /// first while one of its clusters is warming (`ClusterManagerImpl::updateClusterCounts`).
     pub(in crate::transition) fn expects_clusters(&self, cx: &Context<'_>) -> bool {
         let listeners = cx.referrers().filter(|client| client.is_wildcard());
         for client in listeners.chain(cx.endpoints()) {
@@ -194,7 +194,8 @@ impl Resume {
                 continue;
             }
             let matters = self.matters(cx, client, claim, expects_clusters);
-            // Envoy requests its layers before its clusters, so inputs are read before the server knows whether they matter.
+            // Envoy requests its layers before its clusters (`onRuntimeReady` in `server.cc`), so inputs are read before the server knows
+            // whether they matter.
             let has_new_inputs = *claim != Claim::Nothing && self.inputs.awaits(client.url());
             if !matters && !has_new_inputs {
                 continue;

@@ -9,8 +9,8 @@
 //! - An Envoy may have a listener without its route configuration. While newer routes are delayed, the server sends those that it
 //!   permitted on the previous stream. It does not if their clusters may have been lost with that stream, or if the client has newer
 //!   routes from another replica.
-//! - A delta Envoy does not list the valid clusters of a NACKed response. While the removal of such a cluster is delayed, the server
-//!   re-sends it alone, so that Envoy ACKs it and a later stream can remove it.
+//! - A delta Envoy does not list the valid clusters of a NACKed response (`DeltaSubscriptionState::handleGoodResponse`). While the
+//!   removal of such a cluster is delayed, the server re-sends it alone, so that Envoy ACKs it and a later stream can remove it.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -185,8 +185,8 @@ fn new_clusters(cx: &Context<'_>, resumed_clusters: Option<&ResourceSet>) -> Vec
 /// Delays the removal of the load assignments that a delta client has, before it requests clusters. One of its clusters is
 /// warming, and would become active without endpoints while delayed units still use it.
 ///
-/// Envoy requests clusters only when none is warming, so the delay also holds back all changes of clusters. It is therefore
-/// limited to the time in which units wait anyway.
+/// Envoy requests clusters only when none is warming (`ClusterManagerImpl::updateClusterCounts`), so the delay also holds back all
+/// changes of clusters. It is therefore limited to the time in which units wait anyway.
 pub(in crate::transition) fn keep_endpoints(cx: &Context<'_>, plan: &mut Plan) {
     let Some(client) = cx.endpoints() else {
         return;

@@ -168,7 +168,8 @@ impl Search<'_, '_> {
                 && addresses(OLD, &partner) == claimed
                 && addresses(NEW, &partner) == claimed;
             if is_duplicate {
-                // Envoy rejects the second listener on an address. If it was meant to replace the first, it has the same backends.
+                // Envoy rejects the second listener on an address (`ListenerImpl::hasDuplicatedAddress`). If it was meant to replace the
+                // first, it has the same backends.
                 let references = change.references_of(NEW, &Stop::Piece(listener.clone()));
                 self.expose(NEW, references, &cause);
             } else {

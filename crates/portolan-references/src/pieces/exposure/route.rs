@@ -129,7 +129,7 @@ fn path_specifier(matcher: &[u8]) -> Option<(u32, &[u8])> {
     is_text.then_some((number, value))
 }
 
-/// A text with which each match of a regular expression starts. Envoy matches the whole path.
+/// A text with which each match of a regular expression starts. Envoy matches the whole path (`CompiledGoogleReMatcher::match`).
 fn literal_start(regex: &[u8]) -> &[u8] {
     if regex.contains(&b'|') {
         // An alternative can start with anything.
