@@ -15,9 +15,10 @@ from fleet import BURST_EDITS_PER_SECOND, EDITS, Cost, Fleet
 from process import BenchmarkError
 from table import Results
 
+DEFAULT_ROWS = "go,go+reuse,go+varying,portolan,portolan+varying"
 ROWS_HELP = """
-go[+reuse] or portolan[+endpoints][+hosts][+direct], optionally followed by @PATH for another build of the server;
-ratios refer to the first row
+go[+reuse][+varying] or portolan[+endpoints][+hosts][+varying|+direct], optionally followed by @PATH for another build
+of the server; ratios refer to the first row
 """
 
 
@@ -113,7 +114,7 @@ def parse_options() -> Options:
         ("--go-proxies", "benches/peers/go/plain/proxies"),
     ]:
         add(flag, required=True, default=argparse.SUPPRESS, metavar="PATH", help=f"a build of {source}")
-    add("--only", dest="rows", type=row_list, default="go,go+reuse,portolan", help=ROWS_HELP)
+    add("--only", dest="rows", type=row_list, default=DEFAULT_ROWS, help=ROWS_HELP)
     add("--services", type=count_list, default="200,2000", help="the model sizes")
     add("--proxies", type=count, default=3, help="the number of proxies per server")
     add("--sotw", action="store_true", help="use SotW instead of delta")

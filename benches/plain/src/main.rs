@@ -18,7 +18,7 @@ use portolan::prelude::*;
 use portolan::tonic::transport::Server;
 
 use crate::model::Model;
-use crate::translator::{Endpoints, Gateway};
+use crate::translator::{Endpoints, ExtraFields, Gateway};
 
 /// The `node.cluster` of all proxies.
 const GROUP: &str = "group-0";
@@ -27,13 +27,15 @@ const GROUP: &str = "group-0";
 async fn main() -> Result<(), BoxError> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let [services, directory, variants @ ..] = arguments.as_slice() else {
-        return Err("usage: plain-server SERVICES DIRECTORY [endpoints] [hosts] [direct]".into());
+        return Err(
+            "usage: plain-server SERVICES DIRECTORY [endpoints] [hosts] [varying|direct]".into(),
+        );
     };
     let mut model = Model::new(services.parse()?);
     let mut gateway = Gateway {
         certificate_chain: fs::read(Path::new(directory).join("chain.pem"))?.into(),
         private_key: fs::read(Path::new(directory).join("key.pem"))?.into(),
-        uses_patches: true,
+        extra_fields: ExtraFields::ConstantPatches,
         uses_shared_hosts: false,
     };
     let mut has_endpoint_translator = false;
@@ -41,7 +43,8 @@ async fn main() -> Result<(), BoxError> {
         match variant.as_str() {
             "endpoints" => has_endpoint_translator = true,
             "hosts" => gateway.uses_shared_hosts = true,
-            "direct" => gateway.uses_patches = false,
+            "varying" => gateway.extra_fields = ExtraFields::VaryingPatches,
+            "direct" => gateway.extra_fields = ExtraFields::Assignments,
             _ => return Err(format!("unknown variant: {variant}").into()),
         }
     }

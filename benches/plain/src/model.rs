@@ -42,6 +42,8 @@ impl Model {
 pub(crate) struct Service {
     pub(crate) name: String,
     pub(crate) has_certificate: bool,
+    /// Differs between all services. Only the varying patches use it.
+    pub(crate) idle_seconds: usize,
     pub(crate) endpoint_edit: usize,
     pub(crate) route_edit: usize,
 }
@@ -51,6 +53,7 @@ impl Service {
         Self {
             name: format!("svc-{index:05}"),
             has_certificate,
+            idle_seconds: 300 + index,
             endpoint_edit: edit,
             route_edit: edit,
         }

@@ -27,10 +27,19 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(crate) struct Gateway {
     pub(crate) certificate_chain: Bytes,
     pub(crate) private_key: Bytes,
-    /// Whether fields without a builder are set by patches, rather than assigned directly.
-    pub(crate) uses_patches: bool,
+    pub(crate) extra_fields: ExtraFields,
     /// Whether each virtual host is encoded immediately, as a `SharedVirtualHost`.
     pub(crate) uses_shared_hosts: bool,
+}
+
+/// How the translator sets the fields that have no builder.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExtraFields {
+    ConstantPatches,
+    /// Each patch contains a value of its service, so no two are equal.
+    VaryingPatches,
+    /// Produces the same resources as the constant patches.
+    Assignments,
 }
 
 impl Gateway {
@@ -40,17 +49,27 @@ impl Gateway {
             .with_tls(&build::upstream_tls(format!("{name}.internal"), "ca"))
             .with_health_check(check)
             .with_outlier_detection(build::outlier_detection(5));
-        if self.uses_patches {
-            let patch = "
-                connect_timeout: 2s
-                common_lb_config:
-                  healthy_panic_threshold: { value: 10 }
-            ";
-            cluster = cluster.with_yaml(patch)?;
-        } else {
-            cluster.connect_timeout = Some(build::duration(2 * SECOND));
-            let balancing = cluster.common_lb_config.get_or_insert_default();
-            balancing.healthy_panic_threshold = Some(Percent { value: 10.0 });
+        match self.extra_fields {
+            ExtraFields::ConstantPatches => {
+                let patch = "
+                    connect_timeout: 2s
+                    common_lb_config:
+                      healthy_panic_threshold: { value: 10 }
+                ";
+                cluster = cluster.with_yaml(patch)?;
+            }
+            ExtraFields::VaryingPatches => {
+                cluster = cluster.with_fields(json!({
+                    "alt_stat_name": name,
+                    "connect_timeout": "2s",
+                    "common_lb_config": { "healthy_panic_threshold": { "value": 10 } },
+                }))?;
+            }
+            ExtraFields::Assignments => {
+                cluster.connect_timeout = Some(build::duration(2 * SECOND));
+                let balancing = cluster.common_lb_config.get_or_insert_default();
+                balancing.healthy_panic_threshold = Some(Percent { value: 10.0 });
+            }
         }
         Ok(cluster)
     }
@@ -68,43 +87,68 @@ impl Gateway {
             .with_retries(build::retry_policy("connect-failure,reset", 2))
             .with_filter_config("cors", &cors);
         let mut events = build::prefix_route(format!("/edit-{:06}/", service.route_edit), name);
-        if self.uses_patches {
-            events = events.with_fields(json!({ "route": { "idle_timeout": "300s" } }))?;
-        } else if let Some(Action::Route(action)) = &mut events.action {
-            action.idle_timeout = Some(build::duration(300 * SECOND));
+        match self.extra_fields {
+            ExtraFields::ConstantPatches => {
+                events = events.with_fields(json!({ "route": { "idle_timeout": "300s" } }))?;
+            }
+            ExtraFields::VaryingPatches => {
+                let timeout = format!("{}s", service.idle_seconds);
+                events = events.with_fields(json!({ "route": { "idle_timeout": timeout } }))?;
+            }
+            ExtraFields::Assignments => {
+                if let Some(Action::Route(action)) = &mut events.action {
+                    action.idle_timeout = Some(build::duration(300 * SECOND));
+                }
+            }
         }
         let domains = [format!("{name}.example.com")];
         let routes = [login, items, api, events, build::prefix_route("/", name)];
         Ok(build::virtual_host(name, domains, routes))
     }
 
-    fn filter_chain(&self, certificate: &str) -> Result<FilterChain, BoxError> {
+    fn filter_chain(
+        &self,
+        certificate: &str,
+        idle_seconds: usize,
+    ) -> Result<FilterChain, BoxError> {
         let mut manager = build::http_connection_manager(ROUTES)
             .with_filter("cors", &build::cors())
-            .with_filter("limit", &build::local_rate_limit_per_route());
-        if self.uses_patches {
-            let grpc_web = typed_config(
-                r#""@type": type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb"#,
-            )?;
-            let patch = "
-                request_headers_timeout: 10s
-                stream_idle_timeout: 60s
-            ";
-            manager = manager
-                .with_filter("grpc_web", &grpc_web)
-                .with_yaml(patch)?;
-        } else {
-            let type_url = "type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb";
-            let grpc_web = Any {
-                type_url: type_url.to_owned(),
-                value: Bytes::new(),
-            };
-            manager = manager.with_filter("grpc_web", &grpc_web);
-            manager.request_headers_timeout = Some(build::duration(10 * SECOND));
-            manager.stream_idle_timeout = Some(build::duration(60 * SECOND));
+            .with_filter("limit", &build::local_rate_limit_per_route())
+            .with_filter("grpc_web", &self.grpc_web()?);
+        match self.extra_fields {
+            ExtraFields::ConstantPatches => {
+                let patch = "
+                    request_headers_timeout: 10s
+                    stream_idle_timeout: 60s
+                ";
+                manager = manager.with_yaml(patch)?;
+            }
+            ExtraFields::VaryingPatches => {
+                manager = manager.with_fields(json!({
+                    "request_headers_timeout": "10s",
+                    "stream_idle_timeout": format!("{idle_seconds}s"),
+                }))?;
+            }
+            ExtraFields::Assignments => {
+                manager.request_headers_timeout = Some(build::duration(10 * SECOND));
+                manager.stream_idle_timeout = Some(build::duration(60 * SECOND));
+            }
         }
         let tls = build::downstream_tls(certificate).with_alpn(["h2", "http/1.1"]);
         Ok(build::http_filter_chain(&manager).with_tls(&tls))
+    }
+
+    fn grpc_web(&self) -> Result<Any, BoxError> {
+        if self.extra_fields == ExtraFields::Assignments {
+            let type_url = "type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb";
+            return Ok(Any {
+                type_url: type_url.to_owned(),
+                value: Bytes::new(),
+            });
+        }
+        Ok(typed_config(
+            r#""@type": type.googleapis.com/envoy.extensions.filters.http.grpc_web.v3.GrpcWeb"#,
+        )?)
     }
 
     fn certificate(&self, name: &str) -> Secret {
@@ -127,7 +171,7 @@ impl Translator<Model, String> for Gateway {
     ) -> Result<(), BoxError> {
         let mut hosts = Vec::new();
         let mut shared_hosts = Vec::new();
-        let mut chains = vec![self.filter_chain(DEFAULT_CERTIFICATE)?];
+        let mut chains = vec![self.filter_chain(DEFAULT_CERTIFICATE, 60)?];
         out.add(&build::trusted_ca("ca", self.certificate_chain.clone()))?;
         out.add(&self.certificate(DEFAULT_CERTIFICATE))?;
         for service in &model.services {
@@ -142,7 +186,7 @@ impl Translator<Model, String> for Gateway {
             if service.has_certificate {
                 let certificate = format!("cert-{name}");
                 out.add(&self.certificate(&certificate))?;
-                let chain = self.filter_chain(&certificate)?;
+                let chain = self.filter_chain(&certificate, service.idle_seconds)?;
                 chains.push(chain.with_server_names([format!("{name}.example.com")]));
             }
         }

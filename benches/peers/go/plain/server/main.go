@@ -23,7 +23,7 @@ const group = "group-0"
 
 func main() {
 	if len(os.Args) < 3 {
-		log.Fatal("usage: server SERVICES DIRECTORY [reuse]")
+		log.Fatal("usage: server SERVICES DIRECTORY [reuse] [varying]")
 	}
 	services := newServices(peer.Must(strconv.Atoi(os.Args[1])))
 	translator := gateway{
@@ -32,10 +32,14 @@ func main() {
 	}
 	snapshots := cache.NewSnapshotCache(false, byCluster{}, nil)
 	for _, variant := range os.Args[3:] {
-		if variant != "reuse" {
+		switch variant {
+		case "reuse":
+			snapshots = cache.NewSnapshotCache(false, byCluster{}, nil, cache.WithReuseUnchangedResources())
+		case "varying":
+			translator.isVarying = true
+		default:
 			log.Fatal("unknown variant: ", variant)
 		}
-		snapshots = cache.NewSnapshotCache(false, byCluster{}, nil, cache.WithReuseUnchangedResources())
 	}
 	peer.Serve("127.0.0.1:0", "", snapshots)
 

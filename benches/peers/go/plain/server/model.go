@@ -9,11 +9,12 @@ import (
 type service struct {
 	name                    string
 	hasCertificate          bool
+	idleSeconds             int64
 	endpointEdit, routeEdit int
 }
 
 func newService(index int, hasCertificate bool, edit int) service {
-	return service{fmt.Sprintf("svc-%05d", index), hasCertificate, edit, edit}
+	return service{fmt.Sprintf("svc-%05d", index), hasCertificate, int64(300 + index), edit, edit}
 }
 
 func newServices(count int) []service {

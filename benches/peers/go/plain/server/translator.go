@@ -35,23 +35,29 @@ const (
 // gateway builds the same resources as benches/plain/src/translator.rs.
 type gateway struct {
 	certificateChain, privateKey []byte
+	// isVarying sets each service's own values, as the varying patches do.
+	isVarying bool
 }
 
 func (g gateway) translate(services []service) map[resource.Type][]types.Resource {
 	out := map[resource.Type][]types.Resource{}
 	add := func(typeURL resource.Type, message proto.Message) { out[typeURL] = append(out[typeURL], message) }
 	var hosts []*route.VirtualHost
-	chains := []*listener.FilterChain{makeChain(defaultCertificate)}
+	chains := []*listener.FilterChain{makeChain(defaultCertificate, 60)}
 	authority := &tls.CertificateValidationContext{TrustedCa: inline(g.certificateChain)}
 	add(resource.SecretType, &tls.Secret{Name: "ca", Type: &tls.Secret_ValidationContext{ValidationContext: authority}})
 	add(resource.SecretType, g.makeCertificate(defaultCertificate))
 	for _, s := range services {
-		add(resource.ClusterType, makeCluster(s.name))
+		statName, routeIdleSeconds, streamIdleSeconds := "", int64(300), int64(60)
+		if g.isVarying {
+			statName, routeIdleSeconds, streamIdleSeconds = s.name, s.idleSeconds, s.idleSeconds
+		}
+		add(resource.ClusterType, makeCluster(s.name, statName))
 		add(resource.EndpointType, makeAssignment(s))
-		hosts = append(hosts, makeHost(s))
+		hosts = append(hosts, makeHost(s, routeIdleSeconds))
 		if s.hasCertificate {
 			add(resource.SecretType, g.makeCertificate("cert-"+s.name))
-			chain := makeChain("cert-" + s.name)
+			chain := makeChain("cert-"+s.name, streamIdleSeconds)
 			chain.FilterChainMatch = &listener.FilterChainMatch{ServerNames: []string{s.name + ".example.com"}}
 			chains = append(chains, chain)
 		}
@@ -65,10 +71,11 @@ func (g gateway) translate(services []service) map[resource.Type][]types.Resourc
 	return out
 }
 
-func makeCluster(name string) *cluster.Cluster {
+func makeCluster(name, statName string) *cluster.Cluster {
 	authority := &tls.CommonTlsContext_ValidationContextSdsSecretConfig{ValidationContextSdsSecretConfig: &tls.SdsSecretConfig{Name: "ca", SdsConfig: ads()}}
 	return &cluster.Cluster{
 		Name:                 name,
+		AltStatName:          statName,
 		ClusterDiscoveryType: &cluster.Cluster_Type{Type: cluster.Cluster_EDS},
 		EdsClusterConfig:     &cluster.Cluster_EdsClusterConfig{EdsConfig: ads()},
 		ConnectTimeout:       seconds(2),
@@ -102,7 +109,7 @@ func zone(name string, ports ...int) *endpoint.LocalityLbEndpoints {
 	return result
 }
 
-func makeHost(s service) *route.VirtualHost {
+func makeHost(s service, idleSeconds int64) *route.VirtualHost {
 	to := func(prefix string) *route.Route {
 		return &route.Route{
 			Match:  &route.RouteMatch{PathSpecifier: &route.RouteMatch_Prefix{Prefix: prefix}},
@@ -128,18 +135,18 @@ func makeHost(s service) *route.VirtualHost {
 	api.TypedPerFilterConfig = map[string]*anypb.Any{"cors": pack(&cors.CorsPolicy{AllowOriginStringMatch: []*matcher.StringMatcher{origin}})}
 
 	events := to(fmt.Sprintf("/edit-%06d/", s.routeEdit))
-	events.GetRoute().IdleTimeout = seconds(300)
+	events.GetRoute().IdleTimeout = seconds(idleSeconds)
 
 	return &route.VirtualHost{Name: s.name, Domains: []string{s.name + ".example.com"}, Routes: []*route.Route{login, items, api, events, to("/")}}
 }
 
-func makeChain(certificate string) *listener.FilterChain {
+func makeChain(certificate string, idleSeconds int64) *listener.FilterChain {
 	filter := func(name string, config proto.Message) *hcm.HttpFilter {
 		return &hcm.HttpFilter{Name: name, ConfigType: &hcm.HttpFilter_TypedConfig{TypedConfig: pack(config)}}
 	}
 	manager := pack(&hcm.HttpConnectionManager{
 		StatPrefix: routesName, NormalizePath: wrap.Bool(true), MergeSlashes: true,
-		RequestHeadersTimeout: seconds(10), StreamIdleTimeout: seconds(60),
+		RequestHeadersTimeout: seconds(10), StreamIdleTimeout: seconds(idleSeconds),
 		PathWithEscapedSlashesAction: hcm.HttpConnectionManager_UNESCAPE_AND_REDIRECT,
 		RouteSpecifier:               &hcm.HttpConnectionManager_Rds{Rds: &hcm.Rds{ConfigSource: ads(), RouteConfigName: routesName}},
 		HttpFilters: []*hcm.HttpFilter{
