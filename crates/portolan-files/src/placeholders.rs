@@ -27,10 +27,7 @@ impl Placeholders {
     /// Looks at a field after all fields in it.
     pub(crate) fn notice(&mut self, mark: usize, field: &FieldDescriptor, node: &Node<'_>) {
         let mut see = |value: &Node<'_>| {
-            if value
-                .text()
-                .is_some_and(|text| PLACEHOLDERS.contains(&text))
-            {
+            if is_placeholder(value) {
                 self.seen.push(value.at);
             }
         };
@@ -44,4 +41,8 @@ impl Placeholders {
             self.found.extend(self.seen.drain(mark..).map(named));
         }
     }
+}
+
+pub(crate) fn is_placeholder(node: &Node<'_>) -> bool {
+    node.text().is_some_and(|text| PLACEHOLDERS.contains(&text))
 }

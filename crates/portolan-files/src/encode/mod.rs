@@ -16,6 +16,7 @@ use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 
+pub(crate) use self::patch::Compiled;
 use self::patch::{ErrorPath, Step};
 use self::scalar::{Reason, is_negative_zero, scalar, wire_type};
 pub(crate) use self::well_known::typed_struct;

@@ -164,7 +164,7 @@ pub(crate) fn typed_struct(type_url: &str, fields: &Struct) -> Any {
     }
 }
 
-fn duration(node: &Node<'_>) -> Result<Vec<u8>, Reason> {
+pub(super) fn duration(node: &Node<'_>) -> Result<Vec<u8>, Reason> {
     let duration = node.text().and_then(|text| text.parse::<Duration>().ok());
     match duration.filter(|duration| duration.seconds.unsigned_abs() <= MAX_SECONDS) {
         Some(duration) => Ok(duration.encode_to_vec()),

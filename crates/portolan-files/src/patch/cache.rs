@@ -1,15 +1,19 @@
-//! Keeps parsed YAML patches during a translation, which usually applies the same few texts to every service.
+//! Keeps parsed YAML and compiled patches during a translation, which usually applies the same few patches to every service.
 //!
 //! The cache belongs to one thread, so it needs no lock. It exists only while a [`PatchCache`] does, because patches
 //! can contain secrets.
 
+use std::any::TypeId;
 use std::borrow::Cow;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::marker::PhantomData;
+use std::panic::Location;
+use std::rc::Rc;
 
 use portolan_core::internal::FastHasher;
 
+use crate::encode::Compiled;
 use crate::tree::{Entry, Node, Value};
 
 /// Enough for several hundred typical patches. A full cache takes no further text instead of evicting one, so a
@@ -20,7 +24,7 @@ thread_local! {
     static CACHE: RefCell<Option<Cache>> = const { RefCell::new(None) };
 }
 
-/// Caches parsed patches on the current thread until it is dropped.
+/// Caches parsed and compiled patches on the current thread until it is dropped.
 #[derive(Debug)]
 pub struct PatchCache {
     _not_send: PhantomData<*const ()>,
@@ -58,8 +62,46 @@ pub(super) fn insert(text: &str, document: &Node<'_>) {
     });
 }
 
+/// A call in the user's program, with the type of its message. A generic function has one site for each type.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Site {
+    /// Hashing the `Location` itself would read the whole path of its file.
+    location_address: usize,
+    message: TypeId,
+}
+
+impl Site {
+    pub(super) fn of<M: 'static>(call: &'static Location<'static>) -> Self {
+        Self {
+            location_address: std::ptr::from_ref(call).addr(),
+            message: TypeId::of::<M>(),
+        }
+    }
+}
+
+pub(super) fn compiled(site: Site) -> Option<Rc<Compiled>> {
+    CACHE.with_borrow(|cache| cache.as_ref()?.sites.get(&site)?.clone())
+}
+
+/// Calls `compile` once per site and cache. A site whose keys vary thus pays only for comparing them with its first ones.
+pub(super) fn compile_once(site: Site, compile: impl FnOnce() -> Option<Compiled>) {
+    let is_new = |cache: &Cache| !cache.sites.contains_key(&site);
+    if !CACHE.with_borrow(|cache| cache.as_ref().is_some_and(is_new)) {
+        return;
+    }
+    // `compile` reads the cached documents, so the cache must not be borrowed meanwhile.
+    let compiled = compile().map(Rc::new);
+    CACHE.with_borrow_mut(|cache| {
+        if let Some(cache) = cache {
+            cache.sites.insert(site, compiled);
+        }
+    });
+}
+
 #[derive(Default)]
 struct Cache {
+    /// The first successful patch of each site, or `None` if it cannot be compiled. The program limits the number of sites.
+    sites: HashMap<Site, Option<Rc<Compiled>>, FastHasher>,
     documents: HashMap<Cow<'static, str>, Node<'static>, FastHasher>,
     /// The size of all copies, including those that were abandoned at the limit.
     bytes: usize,

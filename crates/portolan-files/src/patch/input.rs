@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::cache;
+use super::cache::{self, Site};
 use super::error::Fault;
-use crate::encode::Encoder;
+use crate::encode::{Compiled, Encoder};
 use crate::parse::{CheckedValue, Parsed, check_length, parse, parse_shallow_yaml};
 use crate::problem::Problems;
 use crate::reader::with_large_stack;
@@ -13,6 +13,9 @@ use crate::tree::{Node, Value};
 
 /// A patch with at most this many levels uses the stack of its caller, because a thread would cost more than the patch.
 const MAX_SHALLOW_DEPTH: usize = 48;
+
+/// Enough for the encoded values of a typical patch.
+const USUAL_LEN: usize = 128;
 
 #[derive(Clone, Copy)]
 pub(super) enum Input<'a> {
@@ -41,6 +44,49 @@ impl Input<'_> {
                 }
             }
             Self::Yaml(text) => target.patched_by_yaml(text),
+        }
+    }
+
+    /// Returns bytes for prost's `merge`, if the site's compiled patch covers this patch and this message. `encoded` encodes the
+    /// message, which most patches do not need.
+    pub(super) fn encode_compiled<'m>(
+        self,
+        site: Site,
+        encoded: &dyn Fn() -> &'m [u8],
+    ) -> Option<Vec<u8>> {
+        let compiled = cache::compiled(site)?;
+        let mut values = Vec::with_capacity(USUAL_LEN);
+        self.with_cheap_tree(|node| compiled.encode(node, &mut values))?;
+        if compiled.sets_oneof() && compiled.conflicts_with(encoded()) {
+            return None;
+        }
+        Some(values)
+    }
+
+    /// Compiles a successful patch, if it is the first one of its site. `has_all_fields` checks whether the Rust type can decode a
+    /// message without loss.
+    pub(super) fn compile(self, site: Site, full_name: &str, has_all_fields: fn(Vec<u8>) -> bool) {
+        cache::compile_once(site, || {
+            let message = Schema::default().find(full_name)?;
+            let compiled = self.with_cheap_tree(|node| Compiled::new(&message, node))?;
+            // This patch may have succeeded only because it sets a missing field to zero. prost would drop other values silently.
+            let mut sample = Vec::new();
+            compiled.encode_sample(&mut sample);
+            has_all_fields(sample).then_some(compiled)
+        });
+    }
+
+    /// Returns `None` if the patch would have to be parsed, or is too deep for the caller's stack.
+    fn with_cheap_tree<T>(self, read: impl FnOnce(&Node<'_>) -> Option<T>) -> Option<T> {
+        match self {
+            Self::Fields(value) => {
+                let value = CheckedValue::new(value).ok()?;
+                if value.depth > MAX_SHALLOW_DEPTH {
+                    return None;
+                }
+                read(&value.tree())
+            }
+            Self::Yaml(text) => read(&cache::get(text)?),
         }
     }
 }

@@ -1,12 +1,16 @@
 //! Sets the fields of a generated message from JSON or YAML.
 //!
 //! Generated messages have no reflection. So the message is encoded, `encode/patch/` changes the bytes, and the result is decoded.
+//! During a translation, later patches from the same call site usually skip these steps; see `encode/patch/compiled.rs`.
 
 mod cache;
 mod error;
 mod input;
 mod long_list;
+#[cfg(test)]
+mod tests;
 
+use std::cell::OnceCell;
 use std::panic::Location;
 
 use bytes::Bytes;
@@ -14,6 +18,7 @@ use portolan_types::Any;
 use prost::{Message, Name};
 
 pub use self::cache::PatchCache;
+use self::cache::Site;
 use self::error::Fault;
 pub use self::error::PatchError;
 use self::input::{Input, Target};
@@ -74,9 +79,12 @@ use self::long_list::SetAside;
 ///
 /// # Cost
 ///
-/// The first patch of a process loads the schema. Each patch encodes its message and decodes the result, without the hosts,
-/// routes, filter chains or endpoints in it. Their number therefore does not matter. In a `ControlPlane`, a YAML
-/// text that you apply in a loop is parsed once per translation.
+/// The first patch of a process loads the schema. A patch encodes its message and decodes the result, without the hosts,
+/// routes, filter chains or endpoints in it. Their number therefore does not matter.
+///
+/// In a `ControlPlane`, a call in a loop is several times cheaper from its second patch in a translation on, if the keys
+/// stay the same and the patch has no list, map, `Any` or `null`. The values can vary with `with_fields`, whereas each new
+/// YAML text must be parsed.
 pub trait FieldsExt: Message + Name + Default {
     /// Merges these fields into the message.
     ///
@@ -104,13 +112,14 @@ pub trait FieldsExt: Message + Name + Default {
 impl<M: Message + Name + Default + 'static> FieldsExt for M {
     fn with_fields(self, fields: serde_json::Value) -> Result<Self, PatchError> {
         let call = Location::caller();
-        patched(self, Input::Fields(&fields))
+        patched(self, Input::Fields(&fields), call)
             .map_err(|fault| PatchError::new(call, M::NAME, &fault))
     }
 
     fn with_yaml(self, yaml: &str) -> Result<Self, PatchError> {
         let call = Location::caller();
-        patched(self, Input::Yaml(yaml)).map_err(|fault| PatchError::new(call, M::NAME, &fault))
+        patched(self, Input::Yaml(yaml), call)
+            .map_err(|fault| PatchError::new(call, M::NAME, &fault))
     }
 }
 
@@ -145,33 +154,49 @@ impl<M: Message + Name + Default + 'static> FieldsExt for M {
 /// As for [`FieldsExt::with_yaml`], or the text has no `@type`.
 #[track_caller]
 pub fn typed_config(yaml: &str) -> Result<Any, PatchError> {
-    let fault = match patched(Any::default(), Input::Yaml(yaml)) {
+    let call = Location::caller();
+    let fault = match patched(Any::default(), Input::Yaml(yaml), call) {
         Ok(config) if !config.type_url.is_empty() => return Ok(config),
         Ok(_) => Fault::new("must be an object with `@type`"),
         Err(fault) => fault,
     };
-    Err(PatchError::new(Location::caller(), "typed_config", &fault))
+    Err(PatchError::new(call, "typed_config", &fault))
 }
 
 fn patched<M: Message + Name + Default + 'static>(
     mut message: M,
     input: Input<'_>,
+    call: &'static Location<'static>,
 ) -> Result<M, Fault> {
+    let site = Site::of::<M>(call);
     let entries = SetAside::take_from(&mut message);
-    let encoded = input.apply(Target {
-        full_name: &M::full_name(),
-        encoded: &message.encode_to_vec(),
-    })?;
+    let encoding = OnceCell::new();
+    let encoded = || encoding.get_or_init(|| message.encode_to_vec()).as_slice();
+    if let Some(values) = input.encode_compiled(site, &encoded) {
+        // With another type of buffer than in `decode`, users would compile each message's decoder twice.
+        let merged = message.merge(Bytes::from(values));
+        merged.map_err(|error| Fault::new(error.to_string()))?;
+    } else {
+        let full_name = M::full_name();
+        message = decode(input.apply(Target {
+            full_name: &full_name,
+            encoded: encoded(),
+        })?)?;
+        input.compile(site, &full_name, |sample| decode::<M>(sample).is_ok());
+    }
+    entries.return_to(&mut message);
+    Ok(message)
+}
+
+fn decode<M: Message + Default>(encoded: Vec<u8>) -> Result<M, Fault> {
     let len = encoded.len();
     // The bytes are valid, but prost has a lower limit for nested messages than the reader.
-    let mut result =
-        M::decode(Bytes::from(encoded)).map_err(|error| Fault::new(error.to_string()))?;
+    let message = M::decode(Bytes::from(encoded)).map_err(|error| Fault::new(error.to_string()))?;
     // A type from the user's own generated code can be from an older API, and prost drops unknown fields.
-    if result.encoded_len() < len {
+    if message.encoded_len() < len {
         return Err(Fault::new(
             "its Rust type lacks a field that the patch sets",
         ));
     }
-    entries.return_to(&mut result);
-    Ok(result)
+    Ok(message)
 }

@@ -12,8 +12,10 @@
 //! | `present.rs` | the bytes before the patch, and the order of the result |
 //! | `path.rs` | the path of the first error |
 //! | `hints.rs` | the remedies for common slips |
+//! | `compiled.rs` | a faster implementation for repeated patches, which must have the same results |
 
 mod any;
+mod compiled;
 mod hints;
 mod maps;
 mod path;
@@ -21,6 +23,7 @@ mod present;
 
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
+pub(crate) use self::compiled::Compiled;
 pub(crate) use self::path::ErrorPath;
 pub(super) use self::path::Step;
 use self::present::{Change, Present};
