@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::aliases::AliasChanges;
@@ -40,19 +39,25 @@ impl ResourceSet {
         Ok(Self::empty().apply(changes))
     }
 
-    /// Creates a set of exactly `resources`, which shares equal parts with `self`. Returns `self` if all resources are
-    /// equal.
-    pub(crate) fn replaced_by(&self, resources: BTreeMap<Name, Resource>) -> Self {
-        let removed = self.all().filter(|r| !resources.contains_key(r.name()));
-        let mut changes: Changes = removed.map(|r| (r.name().clone(), None)).collect();
-        for (name, resource) in resources {
-            if !self
-                .held(&name)
-                .is_some_and(|held| held.is_same_value(&resource))
-            {
-                changes.insert(name, Some(resource));
+    /// Creates a set of exactly `resources`, which must be sorted by name. The set shares equal parts with `self`. Returns
+    /// `self` if all resources are equal.
+    pub(crate) fn replaced_by(&self, resources: impl IntoIterator<Item = Resource>) -> Self {
+        let mut held = self.all().peekable();
+        let mut changes = Changes::new();
+        for new in resources {
+            // Most resources are unchanged, and comparing their pointers is cheaper than comparing their names.
+            if held.next_if(|old| old.is_same_value(&new)).is_some() {
+                continue;
+            }
+            while let Some(removed) = held.next_if(|old| old.name() < new.name()) {
+                changes.insert(removed.name().clone(), None);
+            }
+            let old = held.next_if(|old| old.name() == new.name());
+            if !old.is_some_and(|old| old.is_same_value(&new)) {
+                changes.insert(new.name().clone(), Some(new));
             }
         }
+        changes.extend(held.map(|removed| (removed.name().clone(), None)));
         self.apply(changes)
     }
 
@@ -260,6 +265,21 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(portolan_cases::count(32)))]
+
+        /// For each name, the old and the new set have no entry or one of two. Equal entries are the same value.
+        #[test]
+        fn a_replaced_set_has_exactly_the_new_resources(choices in vec((0..3usize, 0..3usize), 0..LEN)) {
+            let (mut old, mut new) = (Vec::new(), Vec::new());
+            for (number, (before, after)) in choices.into_iter().enumerate() {
+                let entries = [None, Some(entry(number, 0)), Some(entry(number, 2))];
+                old.extend(entries[before].clone());
+                new.extend(entries[after].clone());
+            }
+            let set = ResourceSet::new(old).unwrap().replaced_by(new.clone());
+            prop_assert_eq!(set.all().count(), new.len());
+            prop_assert!(set.all().zip(&new).all(|(held, new)| held.is_same_value(new)));
+            prop_assert_eq!(set.replaced_by(new).id(), set.id());
+        }
 
         #[test]
         fn a_set_with_replacements_equals_a_new_set(rounds in vec(vec((0..LEN / 17, 0..8usize), 1..5), 1..12)) {

@@ -288,7 +288,7 @@ fn the_debug_output_shows_all_kinds_of_entries() {
 #[test]
 fn replacing_all_resources_with_equal_ones_returns_the_same_set() {
     let set = numbered(1_000);
-    let same = set.iter().map(|r| (r.name().clone(), r.clone())).collect();
+    let same = set.iter().cloned();
     assert_eq!(set.replaced_by(same).id(), set.id());
 }
 

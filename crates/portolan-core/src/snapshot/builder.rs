@@ -71,9 +71,8 @@ impl Draft {
             // There is nothing to remove or to share.
             None if !previous.holds_something() => (previous.apply(self.changes), previous),
             None => {
-                let resources = self.changes.into_iter();
-                let resources = resources.filter_map(|(name, r)| Some((name, r?)));
-                (previous.replaced_by(resources.collect()), previous)
+                let resources = self.changes.into_values().flatten();
+                (previous.replaced_by(resources), previous)
             }
         };
         match pool {
