@@ -10,6 +10,9 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::Secret;
 use portolan_types::envoy::service::runtime::v3::Runtime;
 use prost::Message;
 
+/// Enough for a typical cluster or assignment.
+const USUAL_LEN: usize = 512;
+
 /// A message that can be served as a resource, such as a `Cluster` or a `Listener`.
 ///
 /// A translator passes such messages to [`add`](AddTyped::add). Call [`to_resource`](Self::to_resource) yourself to write a message
@@ -46,7 +49,11 @@ pub trait TypedResource: Message + Sized {
     /// `portolan-types`. A message with a `HashMap`, also inside an `Any`, gets another version each time that it is built, and
     /// clients receive it again.
     fn to_resource(&self) -> ResourceBuilder {
-        Resource::builder(Self::TYPE_URL, self.resource_name(), self.encode_to_vec())
+        // `encode_to_vec` would first walk the whole message for its length. Spare capacity is harmless, because the resource
+        // copies the bytes.
+        let mut body = Vec::with_capacity(USUAL_LEN);
+        self.encode_raw(&mut body);
+        Resource::builder(Self::TYPE_URL, self.resource_name(), body)
     }
 }
 

@@ -1,5 +1,5 @@
 use super::*;
-use crate::well_known::CLUSTER;
+use crate::well_known::{CLUSTER, ROUTE};
 
 fn resource(body: &'static [u8]) -> Resource {
     Resource::builder(CLUSTER, "a", body).build().unwrap()
@@ -14,6 +14,18 @@ fn the_delta_entry_ends_with_the_sotw_entry_which_ends_with_the_body() {
     assert!(sotw.ends_with(&r.body()));
     assert_eq!(r.body(), &b"body"[..]);
     assert_eq!(delta.as_ptr_range().end, r.body().as_ptr_range().end);
+}
+
+#[test]
+fn a_resource_does_not_keep_the_buffer_of_its_body() {
+    for (type_url, len) in [(CLUSTER, 10), (ROUTE, 10), (ROUTE, 10_000)] {
+        let mut oversized = Vec::with_capacity(2 * len);
+        oversized.resize(len, 1);
+        let body = Bytes::from(oversized);
+        let resource = Resource::builder(type_url, "a", body.clone()).build();
+        assert!(body.is_unique());
+        assert_eq!(resource.unwrap().body(), body);
+    }
 }
 
 #[test]
