@@ -6,7 +6,7 @@ mod translate;
 
 use std::io::stdin;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use clap::Parser;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
-use portolan::server::transport::{Serve, TlsFiles};
+use portolan::server::transport::{Tls, TlsFiles, TlsIncoming};
 use portolan::steering::{DiskStore, RolloutPlan, Sharing, Steering, SteeringBuilder, Step};
 use portolan::tracked::Tracked;
 use tokio::net::TcpListener;
@@ -33,6 +33,9 @@ struct Args {
     /// Requires mutual TLS with the files in this directory.
     #[arg(long)]
     tls: Option<PathBuf>,
+    /// Adds xDS to a tonic server, instead of calling `serve`.
+    #[arg(long, requires = "tls")]
+    own_server: bool,
     /// Uses only a `SnapshotCache` and the server: no translator, checks or delivery tracker.
     #[arg(long, conflicts_with_all = ["checks", "store", "rollouts", "quarantine", "metrics", "page"])]
     cache_only: bool,
@@ -75,16 +78,18 @@ pub fn run(count_allocations: Option<fn() -> usize>) -> Result<(), Error> {
     let _context = runtime.enter();
     let incoming = Incoming::bind(args.address)?;
     println!("{}", incoming.local_addr()?);
-    let (serve, mut execute) = if args.cache_only {
-        start_cache(incoming, &args)
+    let (xds, mut execute) = if args.cache_only {
+        start_cache(&args)
     } else {
-        start_plane(incoming, &args, &runtime)?
+        start_plane(&args, &runtime)?
     };
     let (stop, stopped) = oneshot::channel::<()>();
-    let signal = async move {
-        let _ = stopped.await;
+    let server = match args.tls.as_deref().map(load_tls).transpose()? {
+        Some(tls) if args.own_server => {
+            runtime.spawn(serve_on_own_server(xds, incoming.with_tls(tls), stopped))
+        }
+        tls => runtime.spawn(serve(xds, incoming, tls, stopped)),
     };
-    let server = runtime.spawn(with_tls(serve, &args)?.until(signal));
     for line in stdin().lines() {
         let command = line?;
         if command == "stop" {
@@ -105,14 +110,13 @@ pub fn run(count_allocations: Option<fn() -> usize>) -> Result<(), Error> {
 /// Executes a command, and returns its answer.
 type Execute = Box<dyn FnMut(&str) -> Result<String, Error>>;
 
-fn start_cache(incoming: Incoming, args: &Args) -> (Serve, Execute) {
+fn start_cache(args: &Args) -> (XdsServer, Execute) {
     let (writer, reader) = SnapshotCache::new(NodeCluster::default()).split();
     let mut builder = XdsServer::builder(Arc::new(reader));
     if args.no_resend {
         builder = builder.with_resend_after_restart(false);
     }
     let xds = builder.build();
-    let serve = xds.serve(incoming);
     let layout = if args.vhds {
         Layout::Vhds
     } else if args.gateway {
@@ -125,14 +129,10 @@ fn start_cache(incoming: Incoming, args: &Args) -> (Serve, Execute) {
         mesh.execute(command)?;
         Ok("ok".to_owned())
     });
-    (serve, execute)
+    (xds, execute)
 }
 
-fn start_plane(
-    incoming: Incoming,
-    args: &Args,
-    runtime: &Runtime,
-) -> Result<(Serve, Execute), Error> {
+fn start_plane(args: &Args, runtime: &Runtime) -> Result<(XdsServer, Execute), Error> {
     let mut routes = Router::new();
     if args.metrics {
         let recorder = record_metrics()?;
@@ -164,7 +164,7 @@ fn start_plane(
     let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
     let http = listener.local_addr()?;
     runtime.spawn(axum::serve(listener, routes).into_future());
-    let serve = plane.serve(incoming);
+    let xds = plane.xds().clone();
     let execute: Execute = Box::new(move |command| {
         if command == "http" {
             return Ok(http.to_string());
@@ -177,15 +177,37 @@ fn start_plane(
         publisher.try_queue_edit(change, |model| translate::edit(model, command))?;
         Ok("ok".to_owned())
     });
-    Ok((serve, execute))
+    Ok((xds, execute))
 }
 
-fn with_tls(mut serve: Serve, args: &Args) -> Result<Serve, Error> {
-    if let Some(directory) = &args.tls {
-        let files = TlsFiles::new(directory.join("server.pem"), directory.join("server.key"));
-        serve = serve.with_tls(files.with_client_ca(directory.join("ca.pem")).load()?);
+fn load_tls(directory: &Path) -> Result<Tls, Error> {
+    let files = TlsFiles::new(directory.join("server.pem"), directory.join("server.key"));
+    Ok(files.with_client_ca(directory.join("ca.pem")).load()?)
+}
+
+/// Serves on the library's own transport, which gathers frames.
+async fn serve(
+    xds: XdsServer,
+    incoming: Incoming,
+    tls: Option<Tls>,
+    stopped: oneshot::Receiver<()>,
+) -> Result<(), Error> {
+    let mut serve = xds.serve(incoming);
+    if let Some(tls) = tls {
+        serve = serve.with_tls(tls);
     }
-    Ok(serve)
+    Ok(serve.until(stopped).await?)
+}
+
+/// Serves as `docs/guide/your-own-server.md` recommends for proxies with thousands of subscriptions.
+async fn serve_on_own_server(
+    xds: XdsServer,
+    incoming: TlsIncoming,
+    stopped: oneshot::Receiver<()>,
+) -> Result<(), Error> {
+    let router = xds.transport().add_routes(xds.routes());
+    let served = router.serve_with_incoming_shutdown(incoming, xds.drain_after(stopped));
+    Ok(served.await?)
 }
 
 fn steering(args: &Args) -> Result<Option<SteeringBuilder>, Error> {

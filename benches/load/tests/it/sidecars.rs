@@ -62,7 +62,11 @@ fn gateways_ack_each_change_in_delta_and_sotw() {
         "--new-services=1",
         "--moves=1",
     ];
-    for server in [&["--only=defaults"][..], &["--only=cache", "--sotw"]] {
+    for server in [
+        &["--only=defaults"][..],
+        &["--only=own-server"],
+        &["--only=cache", "--sotw"],
+    ] {
         let tables = tables(&[&gateway[..], server].concat());
         assert_eq!(rows(&tables, "CPU time")[0].len(), 8, "{tables}");
         let delays = &rows(&tables, "10 endpoint edits per second")[0][2..4];

@@ -15,6 +15,8 @@ pub(crate) enum Setup {
     Cache,
     /// As `defaults`, but the translator builds all virtual hosts for each group.
     DefaultsUnshared,
+    /// As `defaults`, but on a tonic server that does not gather frames.
+    OwnServer,
     /// A `ControlPlane` with its defaults.
     Defaults,
     Checks,
@@ -39,6 +41,7 @@ impl Setup {
             Self::GoGroups => "go-control-plane, shared groups",
             Self::Cache => "Portolan, only cache and server",
             Self::DefaultsUnshared => "Portolan, defaults, unshared hosts",
+            Self::OwnServer => "Portolan, defaults, own tonic server",
             Self::Defaults => "Portolan, defaults",
             Self::Checks => "+ all checks",
             Self::Store => "+ store",
@@ -98,6 +101,7 @@ impl Setup {
         let flags = [
             ("--cache-only", self == Self::Cache),
             ("--unshared", self.is_unshared()),
+            ("--own-server", self == Self::OwnServer),
             ("--checks", self >= Self::Checks),
             (&store, self >= Self::Store),
             ("--rollouts", self.has_rollouts()),
