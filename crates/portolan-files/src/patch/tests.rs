@@ -11,6 +11,7 @@ use portolan_types::envoy::config::route::v3::{HeaderMatcher, Route, VirtualHost
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::TlsCertificate;
 use portolan_types::envoy::r#type::matcher::v3::ValueMatcher;
+use portolan_types::prost_types::Duration;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
@@ -150,8 +151,8 @@ impl Generator {
     }
 }
 
-/// Applies several patches at one site, with and without the cache. Returns how many were compiled and changed their message.
-fn compare_site<M: FieldsExt + Clone + Debug + PartialEq + 'static>(seed: u32) -> u32 {
+/// The messages and patches of one site. Most patches have the same keys.
+fn generate_steps<M: FieldsExt + Clone + 'static>(seed: u32) -> Vec<(M, Value)> {
     let descriptor = Schema::default().find(&M::full_name()).unwrap();
     let mut generator = Generator {
         rng: Rng::with_seed(seed.into()),
@@ -164,31 +165,40 @@ fn compare_site<M: FieldsExt + Clone + Debug + PartialEq + 'static>(seed: u32) -
         if generator.rng.u8(..5) == 0 {
             keys = generator.rng.fork();
         }
-        let patch = generator.object(&descriptor, &mut keys, 0);
-        steps.push((generator.message::<M>(&keys), patch.to_string(), patch));
+        let message = generator.message(&keys);
+        steps.push((message, generator.object(&descriptor, &mut keys, 0)));
     }
-    let mut cases = Vec::new();
-    for (message, text, patch) in &steps {
-        let mut input = Input::Fields(patch);
-        if seed.is_multiple_of(3) {
-            input = Input::Yaml(text);
-        }
-        let general = apply(message, input);
-        assert!(!general.was_compiled);
-        cases.push((message, text, input, general.result));
-    }
+    steps
+}
 
-    let _cache = PatchCache::enable();
+/// Applies the steps at one site, as JSON and as YAML, with and without the cache. Returns how often a compiled patch changed
+/// its message.
+fn compare_steps<M: FieldsExt + Clone + Debug + PartialEq + 'static>(steps: &[(M, Value)]) -> u32 {
+    let texts: Vec<_> = steps.iter().map(|(_, patch)| patch.to_string()).collect();
+    let as_json: Vec<_> = steps
+        .iter()
+        .map(|(_, patch)| Input::Fields(patch))
+        .collect();
+    let as_yaml: Vec<_> = texts.iter().map(|text| Input::Yaml(text)).collect();
     let mut compiled_changes = 0;
-    // The second round repeats each text, and applies the compiled patch to the steps before the first success.
-    for (message, text, input, expected) in cases.iter().chain(&cases) {
-        let outcome = apply(*message, *input);
-        let context = || format!("seed {seed}: {text} on {message:?}");
-        assert_eq!(&outcome.result, expected, "{}", context());
-        if let (Ok(result), Ok(expected)) = (&outcome.result, expected) {
-            let bytes = result.encode_to_vec();
-            assert_eq!(bytes, expected.encode_to_vec(), "{}", context());
-            compiled_changes += u32::from(outcome.was_compiled && result != *message);
+    for inputs in [as_json, as_yaml] {
+        let mut cases = Vec::new();
+        for ((message, patch), input) in steps.iter().zip(inputs) {
+            let general = apply(message, input);
+            assert!(!general.was_compiled);
+            cases.push((message, patch, input, general.result));
+        }
+
+        let _cache = PatchCache::enable();
+        // The second round repeats each text, and also tries the compiled patch on the steps before the first success.
+        for (message, patch, input, expected) in cases.iter().chain(&cases) {
+            let outcome = apply(*message, *input);
+            assert_eq!(&outcome.result, expected, "{patch} on {message:?}");
+            if let (Ok(result), Ok(expected)) = (&outcome.result, expected) {
+                let bytes = result.encode_to_vec();
+                assert_eq!(bytes, expected.encode_to_vec(), "{patch} on {message:?}");
+                compiled_changes += u32::from(outcome.was_compiled && result != *message);
+            }
         }
     }
     compiled_changes
@@ -196,7 +206,8 @@ fn compare_site<M: FieldsExt + Clone + Debug + PartialEq + 'static>(seed: u32) -
 
 fn compare<M: FieldsExt + Clone + Debug + PartialEq + 'static>() {
     let sites = portolan_cases::count(SITES_PER_TYPE);
-    let compiled_changes: u32 = (0..sites).map(compare_site::<M>).sum();
+    let compare_site = |seed| compare_steps(&generate_steps::<M>(seed));
+    let compiled_changes: u32 = (0..sites).map(compare_site).sum();
     // Otherwise the test would mostly compare the general implementation with itself.
     assert!(compiled_changes > sites, "{}: {compiled_changes}", M::NAME);
 }
@@ -224,6 +235,28 @@ fn compiled_patches_of_matchers_and_secrets_equal_general_ones() {
     compare::<HeaderMatcher>();
     compare::<ValueMatcher>();
     compare::<TlsCertificate>();
+}
+
+#[test]
+fn two_members_of_a_oneof_are_an_error_after_a_patch_that_clears_one() {
+    compare_steps(&[
+        (Route::default(), json!({ "redirect": {}, "route": null })),
+        (Route::default(), json!({ "redirect": {}, "route": {} })),
+    ]);
+}
+
+#[test]
+fn a_repeated_empty_map_adds_no_entry() {
+    compare_steps(&[(Route::default(), json!({ "typed_per_filter_config": {} }))]);
+}
+
+#[test]
+fn a_repeated_patch_of_a_duration_replaces_both_parts() {
+    let present = Duration {
+        seconds: 5,
+        nanos: 5,
+    };
+    compare_steps(&[(present, json!({ "seconds": 1 }))]);
 }
 
 #[test]
