@@ -93,11 +93,7 @@ impl Compiled {
 
     /// Whether the patch sets a member of a oneof, at any level. Only then can it [conflict](Self::conflicts_with) with a message.
     pub(crate) fn sets_oneof(&self) -> bool {
-        self.fields.iter().any(|field| match &field.content {
-            _ if !field.excluded.is_empty() => true,
-            Content::Message(inner) => inner.sets_oneof(),
-            _ => false,
-        })
+        self.fields.iter().any(Field::sets_oneof)
     }
 
     /// Whether the encoded message has another member of a oneof that the patch sets.
@@ -154,6 +150,11 @@ impl Field {
         }
         delimit(self.number, start, out);
         Some(())
+    }
+
+    fn sets_oneof(&self) -> bool {
+        let is_member = !self.excluded.is_empty();
+        is_member || matches!(&self.content, Content::Message(inner) if inner.sets_oneof())
     }
 
     /// The arguments describe one field of the message that contains this field.
