@@ -20,7 +20,7 @@ pub(crate) const CI: &[Lane] = &[
 const STATIC: &[Gate] = &[
     gate("fmt", "formatting", fmt::run),
     gate("layers", "crates depend on each other as designed", layers::run),
-    gate("sizes", "files stay small", sizes::run),
+    gate("sizes", "source files, the manual's first section and the known limits stay small", sizes::run),
     gate("words", "no machine paths, no registry hosts", words::run),
     gate("version", "the manifests have the newest version of the changelog", version::run),
     gate("spelling", "typos finds no misspelled word", spelling::run),
