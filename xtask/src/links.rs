@@ -1,4 +1,4 @@
-//! Gate: each relative link in a Markdown file leads to a file, and to a heading if it names one.
+//! Gate: each relative link in a Markdown file leads to a file, and to a heading or an explicit anchor if it names one.
 
 use std::fs;
 use std::path::Path;
@@ -40,9 +40,14 @@ fn exists(page: &Path, target: &str) -> bool {
     };
     match wanted {
         "" => path.exists(),
-        _ => fs::read_to_string(path)
-            .is_ok_and(|text| text.lines().filter_map(anchor).any(|name| name == wanted)),
+        _ => fs::read_to_string(path).is_ok_and(|text| has_anchor(&text, wanted)),
     }
+}
+
+/// An explicit anchor keeps released links working after their section has moved to another page.
+fn has_anchor(text: &str, wanted: &str) -> bool {
+    text.contains(&format!("<a id=\"{wanted}\">"))
+        || text.lines().filter_map(anchor).any(|name| name == wanted)
 }
 
 /// The anchor of a heading, as GitHub derives it.
@@ -61,6 +66,13 @@ fn anchor(line: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_explicit_anchor_counts_like_a_heading() {
+        let text = "See <a id=\"new-groups\"></a>[new groups](denials.md#new-groups).";
+        assert!(has_anchor(text, "new-groups"));
+        assert!(!has_anchor(text, "new"));
+    }
 
     #[test]
     fn a_link_needs_its_file_and_its_heading() {
