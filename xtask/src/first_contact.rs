@@ -18,7 +18,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         )
         .env("ENVOY_BIN", interop::envoy(workspace)?);
     succeed(&mut script)?;
-    // The README's program uses the ports of the chapter's, so the steps of the chapter fit both.
+    // The README and the chapter show `embed_in_tonic`. `minimal` uses the same ports, so the chapter's steps fit it too.
     for example in ["minimal", "embed_in_tonic"] {
         let program = program::binary(workspace, example, Profile::Test)?;
         first_chapter(workspace, "built", program.as_ref())?;

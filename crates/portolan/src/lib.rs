@@ -1,14 +1,17 @@
 //! An embeddable xDS control plane for Envoy and gRPC: go-control-plane for Rust.
 //!
 //! Implement [`Translator`] to build Envoy resources from your data, add [ADS](XdsServer::ads) to your tonic server,
-//! and [publish](ControlPlane::publish) your data whenever it changes.
+//! and [publish](ControlPlane::publish) your data whenever it changes. This program requires the `health` and `schema`
+//! features:
 //!
-//! ```no_run
+#![cfg_attr(all(feature = "health", feature = "schema"), doc = "```no_run")]
+#![cfg_attr(not(all(feature = "health", feature = "schema")), doc = "```ignore")]
 //! use std::net::SocketAddr;
 //! use std::time::Duration;
 //!
+//! use portolan::consistency::schema::RegexLimit;
+//! use portolan::prelude::*;
 //! use portolan::tonic::transport::Server;
-//! use portolan::{Checks, prelude::*};
 //!
 //! /// Your data: the addresses of one service.
 //! struct Web(Vec<SocketAddr>);
@@ -18,12 +21,8 @@
 //! impl Translator<Web, String> for Gateway {
 //!     type Error = BoxError;
 //!
-//!     fn translate(
-//!         &self,
-//!         web: &Web,
-//!         _group: &String,
-//!         out: &mut SnapshotBuilder,
-//!     ) -> Result<(), BoxError> {
+//!     // Runs for each group of proxies. The `String` is their `node.cluster`.
+//!     fn translate(&self, web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
 //!         let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
 //!         out.add(&build::http_listener("ingress", self.0, "routes"))?
 //!             .add(&build::route_configuration("routes", [all]))?
@@ -35,27 +34,31 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), BoxError> {
-//!     let gateway = Gateway("0.0.0.0:10000".parse()?);
-//!     let plane = ControlPlane::builder(NodeCluster::default(), gateway)
-//!         .with_checks(Checks::strict())
+//!     tracing_subscriber::fmt::init();
+//!     let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
+//!         .with_all_checks(RegexLimit::ENVOY_DEFAULT) // denies invalid resources
 //!         .start();
+//!     // With a registered group, `publish` checks the model even before a proxy connects.
+//!     plane.publisher().serve_group(&"edge".to_owned());
+//!     // Publish again whenever your data changes.
 //!     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
 //!
 //!     let xds = plane.xds();
-//!     let shutdown = xds.drain_after(shutdown_signal());
+//!     let shutdown = xds.drain_after(shutdown_signal()); // also ends the xDS streams
 //!     Server::builder()
-//!         .http2_keepalive_interval(Some(Duration::from_secs(30)))
+//!         .http2_keepalive_interval(Some(Duration::from_secs(30))) // detects frozen proxies
+//!         .initial_connection_window_size(8 * 1024 * 1024) // absorbs bursts of requests
 //!         .add_service(xds.ads()) // and your own services
+//!         .add_service(xds.health()) // for probes, unless you have one
 //!         .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
 //!         .await?;
 //!     Ok(())
 //! }
 //! ```
 //!
-//! Nodes with the same `cluster` form a group, and the translator does not run for a group until its first node
-//! connects. The initial `publish` above therefore returns `Ok` even if the translator would fail. To catch such errors
-//! at startup, call [`ControlPlane::validate`] first. Later errors are logged through `tracing`, and the group keeps
-//! its last configuration.
+//! Nodes with the same `cluster` form a group. The translator runs for each group that has nodes or is
+//! [registered](Publisher::serve_group). If the translator fails or the checks deny its snapshot, `publish` returns the
+//! error, and the group keeps its last configuration.
 //!
 //! # Items by task
 //!
@@ -532,10 +535,10 @@ pub mod prelude {
     pub use portolan_server::transport::{Incoming, shutdown_signal};
     #[doc(no_inline)]
     pub use portolan_server::{Admission, Callbacks, XdsServer};
+    #[doc(hidden)]
+    pub use portolan_translator::IncrementalTranslator;
     #[doc(no_inline)]
-    pub use portolan_translator::{
-        BoxError, Change, IncrementalTranslator, Publisher, Translator, WaitScope,
-    };
+    pub use portolan_translator::{BoxError, Change, Publisher, Translator, WaitScope};
 
     #[doc(no_inline)]
     pub use crate::ControlPlane;

@@ -15,7 +15,7 @@ struct Gateway(SocketAddr);
 impl Translator<Web, String> for Gateway {
     type Error = BoxError;
 
-    // Runs for each group of proxies. The third argument is the group: any `node.cluster`.
+    // Runs for each group of proxies. The `String` is their `node.cluster`.
     fn translate(&self, web: &Web, _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
         let all = build::virtual_host("all", ["*"], [build::prefix_route("/", "web")]);
         out.add(&build::http_listener("ingress", self.0, "routes"))?
@@ -30,7 +30,7 @@ impl Translator<Web, String> for Gateway {
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt::init();
     let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
-        .with_all_checks(RegexLimit::ENVOY_DEFAULT)
+        .with_all_checks(RegexLimit::ENVOY_DEFAULT) // denies invalid resources
         .start();
     // With a registered group, `publish` checks the model even before a proxy connects.
     plane.publisher().serve_group(&"edge".to_owned());
@@ -38,12 +38,12 @@ async fn main() -> Result<(), BoxError> {
     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
 
     let xds = plane.xds();
-    let shutdown = xds.drain_after(shutdown_signal());
+    let shutdown = xds.drain_after(shutdown_signal()); // also ends the xDS streams
     Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(30)))
-        .initial_connection_window_size(8 << 20)
+        .http2_keepalive_interval(Some(Duration::from_secs(30))) // detects frozen proxies
+        .initial_connection_window_size(8 * 1024 * 1024) // absorbs bursts of requests
         .add_service(xds.ads()) // and your own services
-        .add_service(xds.health()) // unless you have one
+        .add_service(xds.health()) // for probes, unless you have one
         .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
         .await?;
     Ok(())

@@ -6,6 +6,7 @@ use std::process::Command;
 
 const README: &str = include_str!("../../../README.md");
 const EXAMPLES: &str = include_str!("../../README.md");
+const FIRST_PROGRAM: &str = include_str!("../../src/bin/embed_in_tonic.rs");
 
 #[test]
 fn the_readme_lists_all_examples() {
@@ -50,30 +51,35 @@ fn the_code_in_all_pages_is_compiled() {
 
 #[test]
 fn the_readme_has_the_source_of_the_example_for_tonic() {
-    let example = include_str!("../../src/bin/embed_in_tonic.rs");
     let shown = README
         .split_once("<!-- embed_in_tonic.rs -->\n```rust,no_run\n")
         .and_then(|(_, rest)| rest.split_once("```\n<!-- /embed_in_tonic.rs -->"))
         .map(|(shown, _)| shown);
     assert!(
-        shown == Some(example),
+        shown == Some(FIRST_PROGRAM),
         "copy examples/src/bin/embed_in_tonic.rs into README.md between its markers"
     );
-    assert!(example.lines().count() <= 60);
+    assert!(FIRST_PROGRAM.lines().count() <= 60);
 }
 
 #[test]
-fn the_first_chapter_has_the_source_of_the_minimal_example() {
-    let minimal = include_str!("../../src/bin/minimal.rs");
+fn the_first_chapter_has_the_program_of_the_readme() {
     let chapter = include_str!("../../../docs/guide/first-control-plane.md");
-    assert!(chapter.contains(minimal), "copy it into the first chapter");
+    assert!(chapter.contains(FIRST_PROGRAM), "copy it into the chapter");
 }
 
 #[test]
-fn the_chapter_on_caches_has_the_source_of_its_example() {
-    let example = include_str!("../../src/bin/snapshot_cache.rs");
-    let chapter = include_str!("../../../docs/guide/caches.md");
-    assert!(chapter.contains(example), "copy it into the chapter");
+fn the_front_page_of_the_crate_has_the_program_of_the_readme() {
+    let front_page = include_str!("../../../crates/portolan/src/lib.rs");
+    let lines = front_page
+        .lines()
+        .filter_map(|line| line.strip_prefix("//!"));
+    let text = Vec::from_iter(lines.map(|line| line.strip_prefix(' ').unwrap_or(line))).join("\n");
+    let (_title, code) = FIRST_PROGRAM.split_once("\n\n").unwrap();
+    assert!(
+        text.contains(code),
+        "copy it into crates/portolan/src/lib.rs"
+    );
 }
 
 #[test]
