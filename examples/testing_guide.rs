@@ -1,4 +1,4 @@
-//! The tests in `docs/guide/testing.md`.
+//! The tests for `docs/guide/testing.md` and `docs/reference/test-tools.md`.
 //!
 //! ```text
 //! cargo test -p portolan-examples --example testing_guide -- --include-ignored
@@ -156,7 +156,13 @@ fn the_guide_quotes_this_file() {
             .collect()
     }
     let source = code(include_str!("testing_guide.rs"));
-    let page = std::fs::read_to_string("../docs/guide/testing.md").unwrap();
+    let pages = [
+        "../docs/guide/testing.md",
+        "../docs/reference/test-tools.md",
+    ];
+    let page = pages
+        .map(|path| std::fs::read_to_string(path).unwrap())
+        .concat();
     let blocks = Vec::from_iter(page.split("```rust,ignore").skip(1));
     assert!(!blocks.is_empty());
     for block in blocks {

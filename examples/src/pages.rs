@@ -9,6 +9,18 @@ mod access_rules {}
 #[doc = include_str!("../../docs/guide/caches.md")]
 mod caches {}
 
+#[doc = include_str!("../../docs/guide/clients.md")]
+mod clients {}
+
+#[doc = include_str!("../../docs/reference/denials.md")]
+mod denials {}
+
+#[doc = include_str!("../../docs/guide/patches.md")]
+mod patches {}
+
+#[doc = include_str!("../../docs/reference/test-tools.md")]
+mod test_tools {}
+
 #[doc = include_str!("../../docs/guide/explain.md")]
 mod explain {}
 
