@@ -8,7 +8,7 @@ use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use portolan_core::View;
-use portolan_engine::{Event, Scope, Session, SessionConfig};
+use portolan_engine::{Event, Reason, Scope, Session, SessionConfig};
 
 use crate::model::checker::{Checker, RequestEvent, Rules, Unacked, Versions};
 use crate::model::content::TYPES;
@@ -119,6 +119,7 @@ impl Stream {
             let generation = response.generation.get();
             let contents = store.publication(generation);
             let contents = contents.ok_or("an unknown publication")?;
+            let is_optional = response.reason == Reason::Refresh;
             let response = ModelResponse::read(&response, &contents, now)?;
             // The session settles before it makes the response. All other events are about the response.
             let events: Vec<_> = iter::from_fn(|| self.session.poll_event()).collect();
@@ -127,6 +128,10 @@ impl Stream {
             before.into_iter().try_for_each(|e| self.checker.event(e))?;
             let checked = self.checker.response(&response, generation, &contents);
             checked.map_err(|why| format!("{why}: {response:?}"))?;
+            if is_optional {
+                self.checker.mark_optional(&response)?;
+            }
+            self.checker.forget_optional(response.at);
             after.into_iter().try_for_each(|e| self.checker.event(e))?;
             self.checker.check_bounds()?;
             self.down.push_back(response.clone());

@@ -19,6 +19,7 @@ use portolan_engine::{Event, Variant};
 
 use self::type_state::TypeState;
 use crate::model::content::{Content, Contents, KINDS, TYPES, number, of_type};
+use crate::model::message::ModelResponse;
 use crate::model::store::Store;
 
 /// The contents of earlier responses with all resources, by type and version.
@@ -175,6 +176,26 @@ impl Checker {
             .then(|| of_type(&contents, at).collect())
     }
 
+    /// Marks the newest response of a type as one that needs no answer. Only an empty response can be such.
+    pub(crate) fn mark_optional(&mut self, response: &ModelResponse) -> Result<(), String> {
+        if response.entries().next().is_some() {
+            return Err("a response with content needs no answer".to_owned());
+        }
+        let newest = self.types[response.at].in_flight.back_mut();
+        newest.expect("the response is in flight").is_optional = true;
+        Ok(())
+    }
+
+    /// Above the limit, the session forgets an optional response first, and reports no event.
+    pub(crate) fn forget_optional(&mut self, at: usize) {
+        let in_flight = &mut self.types[at].in_flight;
+        if in_flight.len() > self.rules.max_unacked
+            && let Some(position) = in_flight.iter().position(|sent| sent.is_optional)
+        {
+            in_flight.remove(position);
+        }
+    }
+
     /// The session keeps no more responses than the limit.
     pub(crate) fn check_bounds(&self) -> Result<(), String> {
         let most = self.types.iter().map(|ty| ty.in_flight.len()).max();
@@ -198,7 +219,8 @@ impl Checker {
                 generation,
                 rejecting,
             } => {
-                if self.types.iter().any(|ty| !ty.in_flight.is_empty()) {
+                let mut in_flight = self.types.iter().flat_map(|ty| &ty.in_flight);
+                if in_flight.any(|sent| !sent.acked && !sent.is_optional) {
                     return Err("settled before all responses were answered".to_owned());
                 }
                 let settled = Some((generation.get(), *rejecting));

@@ -405,6 +405,7 @@ impl Checker {
             version: response.version.clone(),
             touched,
             acked: false,
+            is_optional: false,
         });
     }
 

@@ -52,6 +52,8 @@ pub(super) struct Sent {
     pub(super) touched: Touched,
     /// The response has an ACK or NACK, but an older one has no answer.
     pub(super) acked: bool,
+    /// The response only confirms the client's versions. A client may ignore it, so no settlement waits for its answer.
+    pub(super) is_optional: bool,
 }
 
 /// A NACKed response.
