@@ -16,7 +16,7 @@ use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryResponse;
 use portolan_harness::Delta;
 use tokio::time::Instant;
 
-use super::gateway::{Plane, open, receive};
+use super::gateway::{Plane, backend_of, open, receive};
 
 const ONE_WAY: Duration = Duration::from_millis(20);
 
@@ -63,10 +63,17 @@ impl DistantEnvoy {
 
     /// Whether Envoy serves a host, in this revision or a later one.
     pub(super) fn serves(&self, host: &str, revision: u64) -> bool {
-        let applied = |url: TypeUrl| self.applied.get(&(url, host.to_owned())).copied();
-        let has_backend = applied(CLUSTER).is_some() && applied(ENDPOINT).is_some();
-        let has_revision = applied(SECRET) >= Some(revision) && applied(ROUTE) >= Some(revision);
-        has_backend && has_revision && self.active_hosts.iter().any(|name| name == host)
+        let applied = |url: TypeUrl, name: &str| self.applied.get(&(url, name.to_owned())).copied();
+        let backend = backend_of(host);
+        let has_backend =
+            applied(CLUSTER, backend).is_some() && applied(ENDPOINT, backend).is_some();
+        let has_revision = applied(SECRET, host).min(applied(ROUTE, host)) >= Some(revision);
+        has_backend && has_revision && self.is_active(host)
+    }
+
+    /// Whether the active listener has the chain of a host.
+    pub(super) fn is_active(&self, host: &str) -> bool {
+        self.active_hosts.iter().any(|name| name == host)
     }
 
     /// Delivers the due messages, and lets a millisecond pass. At most one request arrives, so that each has its own turn.

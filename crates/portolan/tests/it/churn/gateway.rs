@@ -1,4 +1,5 @@
-//! Each host has a filter chain, a secret, a route configuration, a cluster and endpoints. All of them have its name.
+//! Each host has a filter chain, a secret, a route configuration, a cluster and endpoints. All of them have its name, unless
+//! the host shares a backend.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -30,6 +31,15 @@ pub(super) fn address() -> SocketAddr {
     ([127, 0, 0, 1], 1).into()
 }
 
+/// A host whose name starts with `shared` uses the backend of the host `first`, so no transition delays its chain.
+pub(super) fn backend_of(host: &str) -> &str {
+    if host.starts_with("shared") {
+        "first"
+    } else {
+        host
+    }
+}
+
 fn backend(name: &str, _: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     out.add(&build::eds_cluster(name))?
         .add(&build::assignment(name, [address()]))?;
@@ -52,8 +62,8 @@ fn host(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<FilterC
         return Err("the host is invalid".into());
     }
     model.include(CERTIFICATE, name);
-    model.include(BACKEND, name);
-    let route = build::prefix_route("/", name);
+    model.include(BACKEND, backend_of(name));
+    let route = build::prefix_route("/", backend_of(name));
     let all = build::virtual_host(revision.to_string(), ["*"], [route]);
     out.add(&build::route_configuration(name, [all]))?;
     let mut chain = build::http_filter_chain(&build::http_connection_manager(name))
