@@ -11,7 +11,16 @@ use tokio::sync::{mpsc, watch};
 
 pub(crate) struct AccessLog {
     pub(crate) lines: mpsc::Sender<String>,
+    /// Envoy never ends its stream, and an open stream blocks the shutdown.
     pub(crate) stopping: watch::Receiver<bool>,
+}
+
+impl AccessLog {
+    /// A decoding error would otherwise lose a whole batch of entries unnoticed.
+    fn report(&self, error: &Status) {
+        let line = format!("access log stream failed: {:?}", error.message());
+        let _ = self.lines.try_send(line);
+    }
 }
 
 #[async_trait]
@@ -24,8 +33,7 @@ impl AccessLogService for AccessLog {
         let mut stopping = self.stopping.clone();
         loop {
             let message = tokio::select! {
-                message = messages.message() => message?,
-                // Envoy never ends this stream, and an open stream blocks the shutdown.
+                message = messages.message() => message.inspect_err(|error| self.report(error))?,
                 _ = stopping.wait_for(|is_stopping| *is_stopping) => None,
             };
             let Some(message) = message else {

@@ -1,7 +1,7 @@
 //! The code of `docs/guide/services.md` that the example does not need, and its tests.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -23,11 +23,11 @@ use portolan::types::envoy::service::ratelimit::v3::rate_limit_service_server::{
 use portolan::types::envoy::service::ratelimit::v3::{
     RateLimitRequest, RateLimitResponse, rate_limit_response,
 };
-use portolan_harness::get;
+use portolan_harness::{Backend, get, get_with};
 use tokio::sync::Mutex;
 use tokio_stream::{Stream, StreamExt};
 
-use crate::tests::echo;
+use crate::tests::{echo, latin_1_status};
 
 const SERVICES: &str = "control-plane/services";
 
@@ -108,6 +108,14 @@ fn translate(addresses: &Addresses, _: &String, out: &mut SnapshotBuilder) -> Re
     limit.timeout = Some(build::duration(Duration::from_secs(1)));
     let route = build::prefix_route("/", "tenant/shop")
         .with_rate_limit([build::limit_by_value("tenant", "shop")]);
+    let route = route
+        .with_rate_limit([build::limit_by_header("user", "x-user")])
+        .with_rate_limit([build::limit_by_header("other", "x-unchecked")]);
+
+    let reject = build::direct_response("/", 400, "invalid x-user").with_yaml(
+        "match: { headers: [{ name: x-user, invert_match: true,
+            string_match: { safe_regex: { regex: '[ -~]*' } } }] }",
+    )?;
 
     let processor = build::ext_proc(SERVICES)
         .with_yaml("{ message_timeout: 1s, processing_mode: { response_header_mode: SKIP } }")?;
@@ -116,17 +124,17 @@ fn translate(addresses: &Addresses, _: &String, out: &mut SnapshotBuilder) -> Re
         .with_filter("limit", &limit)
         .with_filter("processor", &processor);
     let chain = build::http_filter_chain(&manager);
-    let host = build::virtual_host("all", ["*"], [route]);
+    let host = build::virtual_host("all", ["*"], [reject, route]);
     out.add(&build::listener("ingress", addresses.ingress, [chain]))?
         .add(&build::route_configuration("routes", [host]))?
-        .add(&build::static_cluster(SERVICES, [addresses.services]).with_http2())?
+        .add(&build::eds_cluster(SERVICES).with_http2())?
+        .add(&build::assignment(SERVICES, [addresses.services]))?
         .add(&build::static_cluster("tenant/shop", [addresses.backend]))?;
     Ok(())
 }
 
-#[tokio::test]
-#[ignore = "needs Envoy"]
-async fn requests_are_processed_until_their_budget_is_spent() -> Result<(), BoxError> {
+/// Returns an Envoy, its backend and its address. The tenant `shop` can send `budget` requests.
+async fn gateway(budget: u32) -> Result<(TestEnvoy<Addresses>, Backend, SocketAddr), BoxError> {
     let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
     let backend = echo(["x-region"]).await?;
     let incoming = Incoming::bind("127.0.0.1:0")?;
@@ -136,7 +144,7 @@ async fn requests_are_processed_until_their_budget_is_spent() -> Result<(), BoxE
         services: incoming.local_addr()?,
         backend: backend.address(),
     };
-    let budgets = Budgets(Mutex::new([("shop".to_owned(), 2)].into()));
+    let budgets = Budgets(Mutex::new([("shop".to_owned(), budget)].into()));
     let server = plane
         .serve(incoming)
         .with_service(RateLimitServiceServer::new(budgets))
@@ -144,11 +152,43 @@ async fn requests_are_processed_until_their_budget_is_spent() -> Result<(), BoxE
     tokio::spawn(server.until(std::future::pending::<()>()));
     let mut envoy = TestEnvoy::start(&plane, build::node("test", "edge")).await?;
     envoy.apply(addresses).await?;
+    Ok((envoy, backend, ingress))
+}
 
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn requests_are_processed_until_their_budget_is_spent() -> Result<(), BoxError> {
+    let (_envoy, _backend, ingress) = gateway(2).await?;
     for _ in 0..2 {
         assert_eq!(get(ingress, "/").await?.body, r#"x-region ["eu"]"#);
     }
     assert_eq!(get(ingress, "/").await?.status, 429);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn a_latin_1_header_evades_all_limits_unless_a_route_rejects_it() -> Result<(), BoxError> {
+    let (_envoy, _backend, ingress) = gateway(0).await?;
+    let ascii = [("x-user", "Ann B."), ("x-unchecked", "cafe")];
+    assert_eq!(get_with(ingress, "/", &ascii).await?.status, 429);
+    assert_eq!(latin_1_status(ingress, "x-unchecked").await?, 200);
+    assert_eq!(latin_1_status(ingress, "x-user").await?, 400);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn a_processor_that_does_not_answer_fails_the_request_with_504() -> Result<(), BoxError> {
+    let (mut envoy, backend, ingress) = gateway(1).await?;
+    let silent = TcpListener::bind("127.0.0.1:0")?;
+    let addresses = Addresses {
+        ingress,
+        services: silent.local_addr()?,
+        backend: backend.address(),
+    };
+    envoy.apply(addresses).await?;
+    assert_eq!(get(ingress, "/").await?.status, 504);
     Ok(())
 }
 

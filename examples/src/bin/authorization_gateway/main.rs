@@ -10,7 +10,7 @@
 //! curl -H 'host: shop.example' -H 'x-api-key: change-me' localhost:10000
 //! ```
 //!
-//! For a second replica, add its address to the file's `replicas`, and start the program again with `--listen`.
+//! For a second replica, start the program again with `--listen`, and add that address to the file's `replicas`.
 //!
 //! The program prints a line for each request, and applies edits of the file within a second. `docs/guide/services.md`
 //! explains the design. To test it with a real Envoy:
@@ -24,6 +24,8 @@ mod authorization;
 #[cfg(test)]
 mod guide_tests;
 mod keys;
+#[cfg(test)]
+mod load_tests;
 mod model;
 mod server;
 #[cfg(test)]
@@ -45,6 +47,8 @@ use crate::model::Model;
 /// The node cluster of the proxies.
 const GROUP: &str = "edge";
 
+const AUTHORIZATION_TIMEOUT: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Parser)]
 struct Args {
     /// A JSON file with the model.
@@ -58,7 +62,7 @@ struct Args {
 async fn main() -> Result<(), BoxError> {
     let args = Args::parse();
     tracing_subscriber::fmt().init();
-    let plane = start();
+    let plane = start(AUTHORIZATION_TIMEOUT);
     let keys = Keys::default();
     tokio::spawn(follow(args.model, plane.clone(), keys.clone()));
 
@@ -72,8 +76,11 @@ async fn main() -> Result<(), BoxError> {
     server::serve(&plane, incoming, keys, access_log::stdout(), signal).await
 }
 
-fn start() -> ControlPlane<Model, String> {
-    let plane = ControlPlane::builder(NodeCluster::default(), translate::translate)
+fn start(timeout: Duration) -> ControlPlane<Model, String> {
+    let translator = move |model: &Model, _: &String, out: &mut SnapshotBuilder| {
+        translate::translate(model, timeout, out)
+    };
+    let plane = ControlPlane::builder(NodeCluster::default(), translator)
         .with_all_checks(RegexLimit::ENVOY_DEFAULT)
         .start();
     // Without a registered group, `publish` accepts any model until a proxy connects.

@@ -13,6 +13,10 @@ use crate::authorization::Authorizer;
 use crate::keys::Keys;
 use crate::model::Model;
 
+/// How many calls a connection can cancel before the server has accepted them. Envoy cancels a call when its client
+/// leaves, and beyond the default of 20, h2 closes the connection with the calls of all other clients.
+const PENDING_RESETS: usize = 10_000;
+
 /// Returns at most 4 s after `signal`.
 pub(crate) async fn serve(
     plane: &ControlPlane<Model, String>,
@@ -31,8 +35,13 @@ pub(crate) async fn serve(
         let _ = plane.publisher().wait(scope, Duration::from_secs(1)).await;
         stop_logs.send_replace(true);
     };
+    let transport = plane
+        .xds()
+        .transport()
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS));
     plane
         .serve(incoming)
+        .with_transport(transport)
         .with_service(plane.xds().health())
         .with_service(AuthorizationServer::new(Authorizer(keys)))
         .with_service(AccessLogServiceServer::new(AccessLog { lines, stopping }))

@@ -5,18 +5,23 @@ use std::time::Duration;
 
 use portolan::prelude::*;
 use portolan::testing::{self, TestEnvoy};
+use portolan::tonic::codegen::Service;
 use portolan::types::envoy::service::accesslog::v3::access_log_service_client::AccessLogServiceClient;
-use portolan_harness::{Backend, connect, get_with};
-use tokio::sync::{mpsc, oneshot};
+use portolan::types::envoy::service::accesslog::v3::access_log_service_server::AccessLogServiceServer;
+use portolan_harness::{Backend, connect, get_with, send};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use crate::access_log::AccessLog;
 use crate::keys::Keys;
 use crate::model::{Model, Tenant};
 use crate::{GROUP, server};
 
 /// Only reached if a test fails.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
@@ -99,6 +104,48 @@ async fn no_request_fails_while_one_of_two_replicas_stops() -> Result<(), BoxErr
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
+async fn a_header_that_is_not_utf_8_loses_no_access_log_entry() -> Result<(), BoxError> {
+    let mut replica = Replica::start()?;
+    let gateway = Gateway::start(&[&replica]).await?;
+    replica.publish(&gateway.model).await?;
+
+    for name in [
+        "x-request-id",
+        "user-agent",
+        "referer",
+        "x-forwarded-for",
+        "x-envoy-original-path",
+    ] {
+        assert_eq!(latin_1_status(gateway.model.ingress, name).await?, 401);
+        let line = timeout(TIMEOUT, replica.lines.recv()).await?;
+        assert_eq!(line.unwrap(), r#"401 "a.example/""#, "{name}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_batch_that_cannot_be_decoded_is_reported() -> Result<(), BoxError> {
+    let (sender, mut lines) = mpsc::channel(1);
+    let (_stop, stopping) = watch::channel(false);
+    let mut service = AccessLogServiceServer::new(AccessLog {
+        lines: sender,
+        stopping,
+    });
+    // A gRPC frame of five bytes, whose `identifier.log_name` is one byte of Latin-1.
+    let frame: &[u8] = b"\0\0\0\0\x05\x0a\x03\x12\x01\xe9";
+    let call = http::Request::post("/envoy.service.accesslog.v3.AccessLogService/StreamAccessLogs");
+    let call = call.body(axum::body::Body::from(frame))?;
+    service.call(call).await?;
+    let line = lines.try_recv()?;
+    assert!(
+        line.contains("log_name") && line.contains("UTF-8"),
+        "{line}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_stop_ends_an_access_log_stream_without_an_error() -> Result<(), BoxError> {
     let replica = Replica::start()?;
     let mut client = AccessLogServiceClient::new(connect(replica.address).await?);
@@ -107,10 +154,10 @@ async fn a_stop_ends_an_access_log_stream_without_an_error() -> Result<(), BoxEr
     replica.server.await?
 }
 
-struct Replica {
+pub(crate) struct Replica {
     plane: ControlPlane<Model, String>,
     keys: Keys,
-    address: SocketAddr,
+    pub(crate) address: SocketAddr,
     lines: mpsc::Receiver<String>,
     /// Dropping it stands for SIGTERM.
     signal: oneshot::Sender<()>,
@@ -119,8 +166,8 @@ struct Replica {
 
 impl Replica {
     /// Unlike `main`, it listens before the first model.
-    fn start() -> Result<Self, BoxError> {
-        let plane = crate::start();
+    pub(crate) fn start() -> Result<Self, BoxError> {
+        let plane = crate::start(TIMEOUT);
         let keys = Keys::default();
         let incoming = Incoming::bind("127.0.0.1:0")?;
         let (sender, lines) = mpsc::channel(100);
@@ -138,21 +185,21 @@ impl Replica {
         })
     }
 
-    async fn publish(&self, model: &Model) -> Result<(), BoxError> {
+    pub(crate) async fn publish(&self, model: &Model) -> Result<(), BoxError> {
         self.keys.publish(&self.plane, model.clone()).await
     }
 }
 
 /// An Envoy with routes for the tenants `a` and `b`.
-struct Gateway {
-    model: Model,
-    _envoy: TestEnvoy<Model>,
+pub(crate) struct Gateway {
+    pub(crate) model: Model,
+    pub(crate) envoy: TestEnvoy<Model>,
     _backend: Backend,
 }
 
 impl Gateway {
     /// The first replica serves the routes. No replica gets the keys.
-    async fn start(replicas: &[&Replica]) -> Result<Self, BoxError> {
+    pub(crate) async fn start(replicas: &[&Replica]) -> Result<Self, BoxError> {
         let backend = echo(["x-tenant", "x-api-key"]).await?;
         let tenant = |id: &str| {
             let tenant = Tenant {
@@ -171,16 +218,31 @@ impl Gateway {
         envoy.apply(model.clone()).await?;
         Ok(Self {
             model,
-            _envoy: envoy,
+            envoy,
             _backend: backend,
         })
     }
 
     async fn status(&self, tenant: &str, key: &str) -> Result<u16, BoxError> {
-        let host = format!("{tenant}.example");
-        let headers = [("host", host.as_str()), ("x-api-key", key)];
-        Ok(get_with(self.model.ingress, "/", &headers).await?.status)
+        status(self.model.ingress, tenant, key).await
     }
+}
+
+pub(crate) async fn status(ingress: SocketAddr, tenant: &str, key: &str) -> Result<u16, BoxError> {
+    let host = format!("{tenant}.example");
+    let headers = [("host", host.as_str()), ("x-api-key", key)];
+    Ok(send(ingress, "GET", "/", &headers, "").await?.status)
+}
+
+/// Sends a request without a key, whose header `name` is not valid UTF-8.
+pub(crate) async fn latin_1_status(ingress: SocketAddr, name: &str) -> Result<u16, BoxError> {
+    let mut request = format!("GET / HTTP/1.1\r\nhost: a.example\r\n{name}: ").into_bytes();
+    request.extend(b"caf\xe9\r\n\r\n");
+    let mut connection = TcpStream::connect(ingress).await?;
+    connection.write_all(&request).await?;
+    let mut start = *b"HTTP/1.1 000";
+    timeout(TIMEOUT, connection.read_exact(&mut start)).await??;
+    Ok(str::from_utf8(&start["HTTP/1.1 ".len()..])?.parse()?)
 }
 
 /// A backend that responds with all values of these request headers.

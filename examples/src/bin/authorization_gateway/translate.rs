@@ -12,28 +12,35 @@ const SERVICES: &str = "control-plane/services";
 /// The namespace of the route metadata that names a route's tenant.
 pub(crate) const METADATA: &str = "example.gateway";
 
+/// A request fails if no replica has authorized it within `timeout`.
+///
+/// The replicas come from EDS, because a change to a cluster resets its calls in flight. With edge settings, Envoy
+/// replaces the client's `x-request-id`, in which invalid UTF-8 would lose a batch of access logs.
 pub(crate) fn translate(
     model: &Model,
-    _: &String,
+    timeout: Duration,
     out: &mut SnapshotBuilder,
 ) -> Result<(), BoxError> {
     if model.replicas.is_empty() {
         return Err("the model lists no replicas, so no request could be authorized".into());
     }
-    // The health check takes a stopping replica out, however few replicas remain.
     let health = build::grpc_health_check().with_interval(Duration::from_millis(500));
-    let services = build::static_cluster(SERVICES, model.replicas.iter().copied())
+    // Envoy calls unhealthy or unchecked replicas only if none is healthy.
+    let mut services = build::eds_cluster(SERVICES)
         .with_http2()
         .with_health_check(health)
-        .with_yaml("common_lb_config: { healthy_panic_threshold: { value: 0 } }")?;
+        .with_yaml("common_lb_config: { healthy_panic_threshold: { value: 1 } }")?;
+    services.ignore_health_on_host_removal = true;
     out.add(&services)?;
+    out.add(&build::assignment(SERVICES, model.replicas.iter().copied()))?;
 
-    let authz = build::ext_authz(SERVICES, Duration::from_secs(1)).with_fields(json!({
+    let authz = build::ext_authz(SERVICES, timeout).with_fields(json!({
         "route_metadata_context_namespaces": [METADATA],
         // The default is 403, which looks like a wrong key.
         "status_on_error": { "code": "ServiceUnavailable" },
     }))?;
     let manager = build::http_connection_manager("routes")
+        .with_edge_settings()
         .with_filter("authz", &authz)
         .with_access_log(&build::grpc_access_log("ingress", SERVICES));
     let chain = build::http_filter_chain(&manager);
