@@ -6,6 +6,9 @@ mod readme {}
 #[doc = include_str!("../../docs/guide/access-rules.md")]
 mod access_rules {}
 
+#[doc = include_str!("../../docs/guide/bearer-tokens.md")]
+mod bearer_tokens {}
+
 #[doc = include_str!("../../docs/guide/caches.md")]
 mod caches {}
 
@@ -92,3 +95,6 @@ mod validation {}
 
 #[doc = include_str!("../../docs/guide/your-own-server.md")]
 mod your_own_server {}
+
+#[doc = include_str!("../../docs/guide/zone-aware-routing.md")]
+mod zone_aware_routing {}

@@ -7,9 +7,10 @@ use anyhow::Result;
 use crate::interop;
 use crate::workspace::{Workspace, succeed};
 
-const TARGETS: [&str; 4] = [
+const TARGETS: [&str; 5] = [
     "--test=test_envoy",
     "--example=testing_guide",
+    "--example=recipes",
     "--bin=edge_gateway",
     "--bin=authorization_gateway",
 ];
