@@ -24,7 +24,11 @@ pub fn file_access_log(path: impl Into<String>) -> FileAccessLog {
 /// `log_name`, which must not be empty, in the first message of each stream.
 ///
 /// Envoy sends its buffered entries every second, and drops entries while the service is unavailable. It never ends the stream, so
-/// the service must end it at shutdown.
+/// the service must end it at shutdown. A change to `cluster` resets the stream, so use an [`eds_cluster`](super::eds_cluster) if
+/// its endpoints change.
+///
+/// prost rejects a whole batch if one `x-request-id` is not valid UTF-8. With
+/// [`with_edge_settings`](super::EdgeExt::with_edge_settings), Envoy replaces that header in requests from external clients.
 ///
 /// The result is a packed `HttpGrpcAccessLogConfig`, so it requires no Cargo feature. Set its other fields with a
 /// [patch](super#from-task-to-patch).

@@ -20,6 +20,11 @@ use super::text::exactly;
 /// Envoy responds with 403 if the service fails, or does not respond within `timeout`. To exempt a route or a virtual host, use
 /// [`without_filter`](super::FilterConfigExt::without_filter).
 ///
+/// **A change to `cluster` resets its calls in flight**, so use an [`eds_cluster`](super::eds_cluster) if its endpoints change.
+///
+/// Envoy cancels a call when its client disconnects. In a tonic service, raise `http2_max_pending_accept_reset_streams`, or a burst
+/// of more than 20 cancellations can close the connection and fail other clients' requests.
+///
 /// ```
 /// use std::time::Duration;
 ///

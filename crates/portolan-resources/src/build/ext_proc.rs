@@ -6,7 +6,10 @@ use super::config_source::grpc_service;
 /// HTTP/2. It requires the `http-filters` feature.
 ///
 /// Envoy's defaults apply: it sends only the request and response headers, and waits 200 ms for each answer. The request fails if
-/// the service does. To change this, set `processing_mode`, `message_timeout` or `failure_mode_allow`.
+/// the service does, with 500, or with 504 after a timeout. To change this, set `processing_mode`, `message_timeout` or
+/// `failure_mode_allow`.
+///
+/// As with [`ext_authz`](super::ext_authz()), a change to `cluster` or a burst of cancelled calls can fail other requests.
 ///
 /// Envoy sends and reads header values in `raw_value`, and ignores `value`.
 ///

@@ -15,6 +15,9 @@ use super::config_source;
 /// with [`RouteExt::with_rate_limit`](super::RouteExt::with_rate_limit). It allows requests if the service does not respond
 /// within 20 ms.
 ///
+/// A change to `cluster` resets its calls in flight, so use an [`eds_cluster`](super::eds_cluster) if its endpoints change. In a
+/// tonic service, raise `http2_max_pending_accept_reset_streams`, because Envoy cancels a call when its client disconnects.
+///
 /// Behind a load balancer, set [trusted hops](super::TrustedHopsExt::with_trusted_hops). Without trusted hops, a connection manager
 /// with this filter trusts neither `x-forwarded-for` nor `x-forwarded-proto`.
 ///
@@ -53,6 +56,9 @@ pub fn limit_by_address() -> Action {
 }
 
 /// An entry of a rate limit descriptor: the value of a request header. Requests without the header are not limited.
+///
+/// **A client can evade all limits of its request with a value that is not valid UTF-8**, because a service that uses prost cannot
+/// decode the call. Set the filter's `failure_mode_deny`, or reject such values in an earlier route.
 #[must_use]
 pub fn limit_by_header(key: impl Into<String>, header: impl Into<String>) -> Action {
     action(ActionSpecifier::RequestHeaders(RequestHeaders {

@@ -70,6 +70,10 @@ impl Serve {
     /// Adds a gRPC service to the [routes](Self::with_routes), for example one of your own or the health service. It shares
     /// the port, the TLS settings and the graceful shutdown of the discovery services.
     ///
+    /// If Envoy calls the service for each request, raise `http2_max_pending_accept_reset_streams` in
+    /// [`with_transport`](Self::with_transport). Otherwise, one client that cancels more than 20 requests can close the connection
+    /// that carries the calls of other clients.
+    ///
     /// # Panics
     /// Panics if the routes already have a service with this name.
     pub fn with_service<S>(mut self, service: S) -> Self
