@@ -5,6 +5,7 @@
 //! ```
 
 #![cfg(test)]
+#![allow(clippy::unwrap_used, reason = "all of this crate is tests")]
 
 mod bearer_tokens;
 mod zone_aware_routing;
