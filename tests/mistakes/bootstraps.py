@@ -1,11 +1,13 @@
 """Turns the entries of `rules.yaml` and `unusual.yaml` into bootstraps.
 
 Each key of an entry names a part of a small valid bootstrap, and has the fields to set there. `null` removes a field.
+`quic_tls` turns the listener into one for HTTP/3, and `udp_filters` into one for plain UDP.
 """
 
 from typing import Any
 
 EXTENSIONS = "type.googleapis.com/envoy.extensions."
+UDP_ADDRESS = {"socket_address": {"address": "127.0.0.1", "port_value": 8080, "protocol": "UDP"}}
 
 
 def patched(message: dict[str, Any], fields: dict[str, Any] | None) -> dict[str, Any]:
@@ -16,6 +18,12 @@ def patched(message: dict[str, Any], fields: dict[str, Any] | None) -> dict[str,
 def tls_socket(direction: str, common_context: Any) -> dict[str, Any]:
     context = {"@type": f"{EXTENSIONS}transport_sockets.tls.v3.{direction}TlsContext", "common_tls_context": common_context}
     return {"transport_socket": {"name": "tls", "typed_config": context}}
+
+
+def quic_socket(common_context: Any) -> dict[str, Any]:
+    context = {"common_tls_context": common_context}
+    config = {"@type": EXTENSIONS + "transport_sockets.quic.v3.QuicDownstreamTransport", "downstream_tls_context": context}
+    return {"transport_socket": {"name": "quic", "typed_config": config}}
 
 
 def route_configuration(example: dict[str, Any]) -> Any:
@@ -44,13 +52,22 @@ def listener(example: dict[str, Any]) -> Any:
         "route_config": route_configuration(example),
         "http_filters": filters,
     }
+    if "quic_tls" in example:
+        manager["codec_type"] = "HTTP3"
     chain = {"filters": [{"name": "http", "typed_config": patched(manager, example.get("manager"))}]}
     if "server_tls" in example:
         chain |= tls_socket("Downstream", example["server_tls"])
+    if "quic_tls" in example:
+        chain |= quic_socket(example["quic_tls"])
     chain = patched(chain, example.get("chain"))
     chains = [patched(chain, {"filter_chain_match": match}) for match in example.get("matches", [None])]
     address = {"socket_address": {"address": "127.0.0.1", "port_value": 8080}}
-    return patched({"name": "in", "address": address, "filter_chains": chains}, example.get("listener"))
+    fields = {"name": "in", "address": address, "filter_chains": chains}
+    if "quic_tls" in example:
+        fields |= {"address": UDP_ADDRESS, "udp_listener_config": {"quic_options": {}}}
+    if "udp_filters" in example:
+        fields |= {"address": UDP_ADDRESS, "filter_chains": [], "listener_filters": example["udp_filters"]}
+    return patched(fields, example.get("listener"))
 
 
 def cluster(example: dict[str, Any]) -> Any:
@@ -73,7 +90,7 @@ def with_extension(category: str, message: str) -> dict[str, Any] | None:
         "envoy.filters.network": {"chain": {"filters": [named]}},
         "envoy.filters.upstream_network": {"cluster": {"filters": [named]}},
         "envoy.filters.listener": {"listener": {"listener_filters": [named]}},
-        "envoy.filters.udp_listener": {"listener": {"listener_filters": [named]}},
+        "envoy.filters.udp_listener": {"udp_filters": [named]},
         "envoy.transport_sockets.downstream": {"chain": {"transport_socket": named}},
         "envoy.transport_sockets.upstream": {"cluster": {"transport_socket": named}},
         "envoy.access_loggers": {"manager": {"access_log": [named]}},

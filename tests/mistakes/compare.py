@@ -218,7 +218,7 @@ def extensions(args: argparse.Namespace, folder: pathlib.Path) -> bool:
                 examples.append(bootstraps.bootstrap(example))
     write_all(folder / "extensions", examples)
     errors = [error for errors in our_errors(args, folder / "extensions").values() for error in errors]
-    faults = [error for error in errors if re.search("belongs to|no such configuration|only a part|only wraps", error)]
+    faults = [error for error in errors if re.search("belongs to|no such configuration|only a part|only wraps|only works on", error)]
     print(*faults, f"{len(examples)} types of Envoy's extensions: {len(faults)} get a false error", sep="\n", flush=True)
     return bool(examples) and not faults
 

@@ -65,6 +65,24 @@
 "not a whole first label": { matches: [{ server_names: ["*a.example"] }] }
 "also used by Listener": { second_listener: { name: other } }
 
+# QUIC and UDP listeners
+"only works on TCP, and this listener uses QUIC":
+  quic_tls: &quic { tls_certificates: [{ certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: EC_KEY } }] }
+  listener: { listener_filters: &inspector [{ name: a, typed_config: { "@type": EXT.filters.listener.tls_inspector.v3.TlsInspector } }] }
+"only works on TCP, and this listener uses plain UDP": { udp_filters: *inspector }
+"only works on plain UDP":
+  listener: { listener_filters: [{ name: a, typed_config: { "@type": EXT.filters.udp.udp_proxy.v3.UdpProxyConfig, stat_prefix: a, cluster: web } }] }
+"is not supported on a plain UDP listener":
+  udp_filters: [{ name: a, config_discovery: { config_source: { ads: {} }, type_urls: [EXT.filters.udp.udp_proxy.v3.UdpProxyConfig] } }]
+"needs a TCP listener": { udp_filters: [], listener: { enable_mptcp: true } }
+"on a UDP listener without quic_options": { quic_tls: *quic, listener: { udp_listener_config: {} } }
+"is not supported on a QUIC listener": { quic_tls: *quic, listener: { connection_balance_config: { exact_balance: {} } } }
+"must not be empty on a QUIC listener": { quic_tls: *quic, matches: [] }
+"must be a QuicDownstreamTransport": { quic_tls: *quic, chain: { transport_socket: null } }
+"must end with an HttpConnectionManager": { quic_tls: *quic, chain: { filters: [] } }
+"must be HTTP3": { quic_tls: *quic, manager: { codec_type: AUTO } }
+"can be HTTP3 only on a QUIC listener": { manager: { codec_type: HTTP3 } }
+
 # Filters and other extensions
 "must be the last filter": { filter: { "@type": EXT.filters.http.router.v3.Router } }
 "cannot be the last filter # HTTP": { manager: { http_filters: [{ name: a, typed_config: { "@type": EXT.filters.http.cors.v3.Cors } }] } }

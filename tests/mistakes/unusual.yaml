@@ -25,6 +25,10 @@ one port for TCP and UDP:
     address: { socket_address: { address: 127.0.0.1, port_value: 8080, protocol: UDP } }
     filter_chains: null
     listener_filters: [{ name: a, typed_config: { "@type": EXT.filters.udp.udp_proxy.v3.UdpProxyConfig, stat_prefix: a, cluster: web } }]
+a QUIC listener:
+  quic_tls: { tls_certificates: [{ certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: EC_KEY } }] }
+HTTP3 on a TCP listener with quic_options: { manager: { codec_type: HTTP3 }, listener: { udp_listener_config: { quic_options: {} } } }
+a connection balancer on plain UDP: { udp_filters: [], listener: { connection_balance_config: { exact_balance: {} } } }
 two listeners on any free port: { listener: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }, second_listener: { name: other } }
 an endpoint on a pipe: { endpoints: [{ endpoint: { address: { pipe: { path: "@web" } } } }] }
 rates of DNS in a static cluster: { cluster: { dns_failure_refresh_rate: { base_interval: 2s, max_interval: 1s } } }

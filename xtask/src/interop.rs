@@ -50,6 +50,7 @@ pub(crate) fn old(workspace: &Workspace) -> Result<String> {
     let calls: &[Call] = &[
         ("interop", &[]),
         ("verdicts", &["--only", "built: "]),
+        ("verdicts", &["--only", "udp: "]),
         ("verdicts", &["--only", "a missing extension is reported"]),
         ("edge_gateway", &[]),
         ("mesh", &[]),

@@ -15,7 +15,13 @@ fn socket(ip: &str, fields: &str) -> String {
 
 /// The paths of the violations.
 fn violations(first: &str, additional: &str) -> Vec<String> {
-    let fields = format!("{first} additional_addresses {{ {additional} }} filter_chains {{}}");
+    // TCP needs a filter chain, and plain UDP allows none.
+    let chains = if first.contains("UDP") {
+        ""
+    } else {
+        "filter_chains {}"
+    };
+    let fields = format!("{first} additional_addresses {{ {additional} }} {chains}");
     let listener = resource(&LISTENER, "l", &fields);
     let found = Validator::new().validate(LISTENER.as_str(), &listener.body());
     found.iter().map(|found| found.path().to_owned()).collect()

@@ -14,6 +14,7 @@ mod references;
 mod schema;
 mod structure;
 mod typed_structs;
+mod udp;
 mod unused;
 mod values;
 mod world;

@@ -43,10 +43,11 @@ pub(crate) enum Ours {
     Cannot(String),
 }
 
-const CASES: [&str; 3] = [
+const CASES: [&str; 4] = [
     include_str!("cases/accepted.txt"),
     include_str!("cases/rejected.txt"),
     include_str!("cases/accepted_and_found.txt"),
+    include_str!("cases/udp.txt"),
 ];
 
 pub(crate) fn all() -> Vec<Case> {

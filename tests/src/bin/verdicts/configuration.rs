@@ -13,6 +13,24 @@ use prost_reflect::{DescriptorPool, DynamicMessage};
 /// Abbreviations, which may contain others.
 const SHORT: &[(&str, &str)] = &[
     (
+        "@H3_CHAIN",
+        "@QUIC_SOCKET filters { @HTTP { stat_prefix: \"h3\" codec_type: HTTP3 @RDS @ROUTER } } }",
+    ),
+    (
+        "@QUIC_LISTENER",
+        "@UDP udp_listener_config { quic_options {} }",
+    ),
+    (
+        "@QUIC_SOCKET",
+        "transport_socket { name: \"quic\" typed_config { [@ext.transport_sockets.quic.v3.QuicDownstreamTransport] { \
+         downstream_tls_context { common_tls_context { \
+         tls_certificate_sds_secret_configs { name: \"certificate\" sds_config @ADS } } } } } }",
+    ),
+    (
+        "@UDP",
+        "address { socket_address { address: \"127.0.0.1\" port_value: 8443 protocol: UDP } }",
+    ),
+    (
         "@HTTP",
         "name: \"http\" typed_config { [@ext.filters.network.http_connection_manager.v3.HttpConnectionManager] ",
     ),

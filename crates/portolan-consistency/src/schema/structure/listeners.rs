@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use super::body::{Body, Field};
 use super::matches::{CHAIN_NAME, is_ip, overlaps};
 use super::reporter::Reporter;
+use super::udp;
 
 pub(super) const ADDRESS: Field = Field("address", 2);
 pub(super) const ADDITIONAL_ADDRESSES: Field = Field("additional_addresses", 33);
@@ -49,6 +50,7 @@ pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     if !has_chains && !is_special && !listener.message(ADDRESS).is_some_and(is_udp) {
         reporter.envoy("filter_chains", "must not be empty", "add a filter chain");
     }
+    udp::listener(listener, reporter);
     if listener.has(FILTER_CHAIN_MATCHER) {
         names(listener, reporter);
     } else {
@@ -142,7 +144,7 @@ fn ip_of(address: Body<'_>) -> Option<IpAddr> {
     socket.text(IP).parse().ok()
 }
 
-fn is_udp(address: Body<'_>) -> bool {
+pub(super) fn is_udp(address: Body<'_>) -> bool {
     let socket = address.message(SOCKET_ADDRESS);
     socket.is_some_and(|socket| socket.number(PROTOCOL) == 1)
 }

@@ -28,6 +28,7 @@ mod templates;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod udp;
 mod unused;
 mod urls;
 mod values;

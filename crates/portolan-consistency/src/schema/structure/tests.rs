@@ -14,6 +14,7 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
         of_endpoints(),
         of_extensions(),
         of_listeners(),
+        of_udp(),
         of_http(),
         of_routes(),
         of_tls(),
@@ -180,6 +181,35 @@ fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
             "envoy.config.core.v3.CidrRange",
             vec![matches::ADDRESS_PREFIX],
         ),
+    ]
+}
+
+fn of_udp() -> Vec<(&'static str, Vec<Field>)> {
+    use udp::*;
+
+    let listener = vec![
+        API_LISTENER,
+        FCDS_CONFIG,
+        LISTENER_FILTERS,
+        UDP_CONFIG,
+        BALANCE_CONFIG,
+        ENABLE_MPTCP,
+    ];
+    vec![
+        ("envoy.config.listener.v3.Listener", listener),
+        (
+            "envoy.config.listener.v3.UdpListenerConfig",
+            vec![QUIC_OPTIONS],
+        ),
+        (
+            "envoy.config.listener.v3.FilterChain",
+            vec![TRANSPORT_SOCKET],
+        ),
+        (
+            "envoy.config.core.v3.ExtensionConfigSource",
+            vec![TYPE_URLS],
+        ),
+        (MANAGER, vec![CODEC_TYPE]),
     ]
 }
 
@@ -498,8 +528,9 @@ fn each_field_has_the_number_that_the_schema_has() {
 
 /// The walk merges a message whose fields are out of order, and only keeps fields of its plan. Without these, checks find
 /// fewer problems in such a message, or report an optional filter that Envoy skips.
-const DROPPED: [&str; 7] = [
+const DROPPED: [&str; 8] = [
     "disabled",
+    "enable_mptcp",
     "end",
     "start",
     "ipv4_compat",
