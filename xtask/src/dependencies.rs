@@ -1,4 +1,5 @@
 //! Gate: dependencies have permissive licences, come from a package registry, are compiled in one version, and are few.
+//! A crate with files that are generated from other projects' schemas has a `NOTICE`.
 //!
 //! `deny.toml` has the rules. The nightly workflow checks security advisories, because they need the internet.
 
@@ -20,7 +21,16 @@ const CHECKS: [&str; 3] = [
 /// procedural macros included. Raise it only if a new dependency is worth its compile time for every user.
 const MAX_CRATES: usize = 102;
 
+/// Its generated code comes from our own `.proto` file.
+const OWN_SCHEMA: &str = "portolan-testkit";
+
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    let files = workspace.files()?;
+    let without_notice = crates_without_notice(&files);
+    ensure!(
+        without_notice.is_empty(),
+        "these crates have generated files, but no NOTICE: {without_notice:?}"
+    );
     let version = tools::require(workspace, "cargo-deny")?;
     for arguments in CHECKS {
         let mut deny = workspace.command("cargo-deny");
@@ -37,6 +47,26 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     Ok(format!("{version}; {crates} crates for users of portolan"))
 }
 
+/// The crates that have a `generated` folder and no `NOTICE`, among the paths of the repository's files.
+fn crates_without_notice(files: &[String]) -> BTreeSet<&str> {
+    let mut generated = BTreeSet::new();
+    let mut with_notice = BTreeSet::from([OWN_SCHEMA]);
+    for file in files {
+        let Some((name, path)) = file
+            .strip_prefix("crates/")
+            .and_then(|rest| rest.split_once('/'))
+        else {
+            continue;
+        };
+        if path == "NOTICE" {
+            with_notice.insert(name);
+        } else if path.contains("/generated/") {
+            generated.insert(name);
+        }
+    }
+    &generated - &with_notice
+}
+
 /// The number of different packages in the output of `cargo tree`, which marks repeated ones.
 fn distinct(tree: &str) -> usize {
     let packages = tree.lines().map(|line| line.trim_end_matches(" (*)"));
@@ -46,6 +76,18 @@ fn distinct(tree: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_crate_with_generated_files_needs_a_notice() {
+        let files = [
+            "crates/a/NOTICE",
+            "crates/a/src/generated/mod.rs",
+            "crates/b/src/schema/generated/mod.rs",
+            "crates/c/tests/generated.rs",
+        ];
+        let files = files.map(String::from);
+        assert_eq!(crates_without_notice(&files), BTreeSet::from(["b"]));
+    }
 
     #[test]
     fn repeated_packages_count_once() {
