@@ -75,8 +75,8 @@ impl XdsServerBuilder {
     /// Sets how the server reads the [`Peer`] from the extensions of a call. Default: from tonic's transport, which
     /// has the address and the client certificate.
     ///
-    /// Use it for a transport of your own, or to derive another identity from the certificate. If the function panics,
-    /// the server denies the call.
+    /// Use it for a transport of your own, for the listener of another tonic version, or to derive another identity from the
+    /// certificate. If the function panics, the server denies the call.
     pub fn with_peer(
         mut self,
         extract: impl Fn(&http::Extensions) -> Peer + Send + Sync + 'static,

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use portolan_core::internal::{GRPC_SERVER_PREFIX, lock};
 use portolan_core::well_known::LISTENER;
-use portolan_core::{LogLimit, Name, TypeUrl};
+use portolan_core::{LogLimit, Name, Peer, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
 use tracing::field::{self, DisplayValue};
@@ -53,6 +53,21 @@ pub(crate) fn node_and_peer(
     (node, stream.peer().address().map(field::display))
 }
 
+/// An identity check blames the client if the peer has no certificate. But the server finds connection data by its type, so a
+/// transport with other types hides the certificate, and the address too.
+fn remedy_for_unknown_peer(peer: &Peer, reason: &CloseReason) -> Option<&'static str> {
+    let check_has_read_peer = matches!(
+        reason,
+        CloseReason::NotAdmitted(_) | CloseReason::SourceDenied(_)
+    );
+    if !check_has_read_peer || *peer != Peer::unknown() {
+        return None;
+    }
+    Some(
+        "the server found no address and no certificate for this connection; if the client presents a certificate, the server runs on another version of tonic than `portolan::tonic` or on a custom transport; see \"Your own server\" in the guide, or pass the connection's data with `with_peer`",
+    )
+}
+
 impl ClientLog {
     /// A node has opened its first stream.
     pub(crate) fn connected(&self, node: &str) {
@@ -65,13 +80,23 @@ impl ClientLog {
     /// configuration.
     pub(crate) fn denied(&self, stream: &StreamInfo, reason: &CloseReason) {
         let (node, peer) = node_and_peer(stream);
+        let remedy = remedy_for_unknown_peer(stream.peer(), reason);
         let status = reason.status();
         let reason = reason.name();
         let code = status.code();
         let text = status.message();
         let address = stream.peer().address().map(|address| address.ip());
         self.denied.write((address, text), |suppressed| {
-            tracing::warn!(node, peer, reason, ?code, text, suppressed, "client denied")
+            tracing::warn!(
+                node,
+                peer,
+                reason,
+                ?code,
+                text,
+                remedy,
+                suppressed,
+                "client denied"
+            )
         });
     }
 

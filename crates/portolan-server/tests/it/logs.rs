@@ -10,6 +10,7 @@ use portolan_core::well_known::{self, CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{Facts, ReadyWhen, Reference, References, Resource, Snapshot, TypeUrl};
 use portolan_server::{Callbacks, SafeTimes, SessionConfig, StreamInfo, Transitions, XdsServer};
 use portolan_types::envoy::service::discovery::v3::DiscoveryRequest;
+use tonic::transport::server::TcpConnectInfo;
 use tracing::callsite::rebuild_interest_cache;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -19,7 +20,9 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, registry};
 
 use crate::client::{Client, DELTA, SOTW, clusters, delta_clusters, nack};
+use crate::own_node_only::OwnNodeOnly;
 use crate::source::TestSource;
+use crate::warnings::Warnings;
 
 /// Records the messages and fields of log events as rows of the tables in the documentation.
 #[derive(Clone, Debug, Default)]
@@ -332,4 +335,29 @@ async fn a_stream_is_a_span_with_its_node() {
     for field in expected {
         assert!(documentation.contains(&format!("`{field}`")), "{field}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_names_the_transport_only_if_the_call_has_no_connection_data() {
+    let warnings = Warnings::record();
+    let source = Arc::new(TestSource::default());
+    let xds = XdsServer::builder(source)
+        .with_admission(OwnNodeOnly)
+        .build();
+
+    let mut unknown = Client::open(&xds, SOTW).await;
+    unknown.send(&clusters("n"));
+    unknown.ended().await;
+    let line = warnings.one_with("client denied");
+    assert!(line.contains("another version of tonic"), "{line}");
+
+    let connection = TcpConnectInfo {
+        local_addr: None,
+        remote_addr: Some(([127, 0, 0, 1], 1).into()),
+    };
+    let mut known = Client::open_with(&xds, SOTW, |call| call.extension(connection)).await;
+    known.send(&clusters("n"));
+    known.ended().await;
+    let line = warnings.one_with("client denied");
+    assert!(!line.contains("remedy"), "{line}");
 }
