@@ -25,8 +25,8 @@
 //! ```
 //!
 //! # Messages of `envoy-types`
-//! With the feature `envoy-types`, the messages of the crate `envoy-types` 0.7 are resources too. An existing translator
-//! can add them as they are:
+//! With the feature `envoy-types`, the messages of the crate `envoy-types` 0.7 are resources too. The feature
+//! `envoy-types-0-8` does the same for version 0.8. An existing translator can add them as they are:
 //!
 //! ```
 //! # #[cfg(feature = "envoy-types")] {
@@ -50,7 +50,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod build;
-#[cfg(feature = "envoy-types")]
+#[cfg(any(feature = "envoy-types", feature = "envoy-types-0-8"))]
 mod envoy_types;
 mod inner;
 #[cfg(feature = "reflect")]
