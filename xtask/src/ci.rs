@@ -87,6 +87,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("package", "each library builds from its package", package::run),
     gate("install", "the first chapter and `cargo install` work from the last commit and from the packages", first_contact::install),
     gate("other-versions", "programs build beside other versions of rusqlite, and export metrics with each exporter", crate::other_dependencies::run),
+    gate("other-tonic", "ADS works on a server of an incompatible tonic, with a real Envoy", crate::other_dependencies::tonic),
     gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),
     gate("msrv", "compiles with the oldest supported Rust", msrv::run),
     gate("minimal", "compiles with the oldest allowed dependencies", minimal::run),
