@@ -16,6 +16,7 @@ mod disk_secrets;
 mod expiry;
 mod fleet_rollback;
 mod handover;
+mod hot_restart;
 mod keys;
 mod lost_canaries;
 mod lost_configs;

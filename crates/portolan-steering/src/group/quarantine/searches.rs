@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_core::well_known::LISTENER;
 use portolan_core::{Snapshot, TypeUrl};
 
 use super::probing::{Fallback, Probing, with_acks};
@@ -208,7 +209,9 @@ fn fallback(
         let acks_type = other
             .answer_to(nacked)
             .is_some_and(|answer| !answer.nacked.contains(url));
-        if is_alike && acks_type {
+        // The old process of a hot restart ACKs listeners without loading them.
+        let may_be_old_process = *url == LISTENER && other.node == stream.node;
+        if is_alike && acks_type && !may_be_old_process {
             let pieces = changed_pieces(stream, url, &nacked.snapshot, &Snapshot::empty());
             let mut pieces = pieces.iter();
             if pieces.all(|piece| other.subscribes_to(piece, &nacked.snapshot)) {

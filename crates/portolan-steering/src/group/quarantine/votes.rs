@@ -4,8 +4,9 @@
 //! [`count_acks`] records that, so the quarantine only applies to Envoy 1.30. If the three nodes are in three groups instead,
 //! [`follow_shared_quorums`] adds their votes up.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use portolan_core::well_known::LISTENER;
 use portolan_core::{Resource, Snapshot};
 
 use super::probing::Probing;
@@ -97,7 +98,7 @@ fn may_use_older(stream: &Stream, piece: &StoredPiece, config: &Snapshot) -> boo
 pub(crate) fn count_acks(state: &mut GroupState) {
     let mut changes = Vec::new();
     for suspect in &state.decisions().quarantine.0 {
-        for (client, voters) in acking_voters(&state.streams, &suspect.finding) {
+        for (client, voters) in acking_voters(&state.streams, suspect) {
             if suspect.lacks_acks(client, voters.len()) {
                 let finding = suspect.finding.clone();
                 let client = client.to_owned();
@@ -110,32 +111,64 @@ pub(crate) fn count_acks(state: &mut GroupState) {
     }
 }
 
-/// The voters that subscribe to the piece of a finding and ACK this version of it, by client version.
+/// The voters that subscribe to the piece of a suspect and ACK this version of it, by client version.
 fn acking_voters<'a>(
     streams: &'a Streams,
-    finding: &Finding,
+    suspect: &Suspect,
 ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let piece = &finding.piece;
+    let piece = &suspect.finding.piece;
     let url = piece.url();
     // The version of a piece is expensive, and most streams have the same set.
     let mut version_in_set = HashMap::new();
-    let mut voters = BTreeMap::<_, BTreeSet<_>>::new();
+    let mut acking = Vec::new();
+    let mut others = Vec::new();
+    let mut acked_resource = None;
     for stream in streams.iter() {
-        let Some(answer) = &stream.answer else {
-            continue;
-        };
-        if answer.nacked.contains(&url) || !stream.subscribes_to(piece, &answer.permitted) {
-            continue;
+        if let Some(answer) = &stream.answer
+            && !answer.nacked.contains(&url)
+            && stream.subscribes_to(piece, &answer.permitted)
+        {
+            let version = version_in_set
+                .entry(set_of(&answer.permitted, &url).id())
+                .or_insert_with(|| piece.version(&answer.permitted));
+            if *version == Some(suspect.finding.version) {
+                acked_resource = piece.resource(&answer.permitted);
+                acking.push(stream);
+                continue;
+            }
         }
-        let version = version_in_set
-            .entry(set_of(&answer.permitted, &url).id())
-            .or_insert_with(|| piece.version(&answer.permitted));
-        if *version == Some(finding.version) {
-            let of_client = voters.entry(stream.client.as_str()).or_default();
-            of_client.insert(stream.voter.as_str());
-        }
+        others.push(stream);
+    }
+    if url == LISTENER
+        && let Some(listener) = acked_resource
+    {
+        others.retain(|stream| stream.subscriptions.includes(listener));
+        remove_old_processes(&mut acking, &others, suspect);
+    }
+    let mut voters = BTreeMap::<_, BTreeSet<_>>::new();
+    for stream in acking {
+        let of_client = voters.entry(stream.client.as_str()).or_default();
+        of_client.insert(stream.voter.as_str());
     }
     voters
+}
+
+/// Removes the streams that may belong to the old process of a hot restart, which ACKs listeners without loading them
+/// (`listenersStopped` in Envoy's `ListenerManagerImpl::addOrUpdateListenerInternal`). `others` subscribe to the listener too.
+///
+/// A node counts only if all its streams ACK. Excluding the nodes that NACK would not suffice: the new process has no NACK before
+/// its answer, between two probes, and once the listener is withheld from it. A recorded ACK is never taken back.
+fn remove_old_processes(acking: &mut Vec<&Stream>, others: &[&Stream], suspect: &Suspect) {
+    let mut undecided = HashSet::new();
+    for stream in others {
+        undecided.insert((&stream.node, &stream.client));
+    }
+    acking.retain(|stream| {
+        // The new process can be on another replica. The vote of a voter with several nodes proves nothing about this node.
+        let has_voted = stream.voter == stream.node
+            && suspect.voters.get(&stream.voter) == Some(&stream.client);
+        !has_voted && !undecided.contains(&(&stream.node, &stream.client))
+    });
 }
 
 /// Starts and ends the quarantines whose quorum includes the nodes of other groups.
