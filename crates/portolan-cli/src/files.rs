@@ -31,7 +31,7 @@ pub(crate) struct FileOptions {
     #[arg(long, value_name = "TYPE[=NAME]", value_parser = external)]
     #[arg(help_heading = HEADING)]
     external: Vec<External>,
-    /// The bootstrap of the proxies. The checks and --envoy take its static clusters and secrets, and its limit for regular
+    /// The bootstrap of the proxies. The checks and --envoy take its static resources, and its limit for regular
     /// expressions.
     #[arg(long, value_name = "FILE", value_parser = |path: &str| read_bootstrap(path).map(|(_, bootstrap)| Arc::new(bootstrap)))]
     #[arg(help_heading = HEADING)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use glob::Pattern;
 use portolan::consistency::{Finding, FindingKind, Severity};
-use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
 use portolan::core::{Name, Resource, Snapshot, TypeUrl};
 use portolan::types::prost::Message;
 use portolan_files::{Content, LocalReference, Place, Problem, ReadError};
@@ -202,7 +202,7 @@ pub(crate) fn of_file(content: &Content, proxies: &Proxies) -> Vec<Found> {
     let local = content.local_references().iter();
     let local = local.filter(|(_, reference)| !is_external(reference));
     let local = local.map(|(place, reference)| of_local(reference).at(place));
-    // A dump has the static clusters too.
+    // A dump has the static clusters and listeners too.
     let resources = content.resources().iter().filter(|_| !content.is_dump());
     let ignored =
         resources.filter_map(|(place, resource)| Some(of_static(resource, proxies)?.at(place)));
@@ -226,6 +226,13 @@ fn of_static(resource: &Resource, proxies: &Proxies) -> Option<Found> {
                 "Envoy ignores Cluster {name:?}, because its bootstrap has a cluster of this name"
             ),
             "rename it, or remove it if the bootstrap has the same cluster",
+        )
+    } else if *url == LISTENER && proxies.have_static_listener(name) {
+        (
+            format!(
+                "Envoy ignores Listener {name:?}, because its bootstrap has a listener of this name"
+            ),
+            "to serve it, remove it from the bootstrap; otherwise remove it here",
         )
     } else if *url == SECRET {
         // `serve` prints a message once, so an edit must change it.

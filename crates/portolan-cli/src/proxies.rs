@@ -109,6 +109,18 @@ impl Proxies {
         clusters.any(|cluster| cluster.name == name)
     }
 
+    /// Whether the bootstrap has a listener of this name, so that Envoy ACKs a served one and ignores it.
+    pub(crate) fn have_static_listener(&self, name: &str) -> bool {
+        let Some(bootstrap) = &self.bootstrap else {
+            return false;
+        };
+        let mut listeners = bootstrap
+            .static_resources
+            .iter()
+            .flat_map(|resources| &resources.listeners);
+        listeners.any(|listener| listener.name == name)
+    }
+
     /// The secret of this name in the bootstrap. Envoy uses it for each reference without `sds_config`.
     pub(crate) fn static_secret(&self, name: &str) -> Option<&Secret> {
         let own = self.bootstrap.as_ref()?.static_resources.as_ref()?;

@@ -77,6 +77,23 @@ fn clusters_that_work_only_in_the_bootstrap_get_warnings() {
 }
 
 #[test]
+fn a_listener_that_the_bootstrap_hides_gets_a_warning() {
+    let address = "address: {socket_address: {address: 127.0.0.1, port_value: 80}}";
+    let listeners = format!("listeners: [{{name: ingress, {address}}}]");
+    let bootstrap = |name| format!("static_resources: {{listeners: [{{name: {name}}}]}}");
+    let files = directory(&[
+        ("served.yaml", &listeners),
+        ("same.yaml", &bootstrap("ingress")),
+        ("other.yaml", &bootstrap("health")),
+    ]);
+    let warning = r#"warning[static]: Envoy ignores Listener "ingress""#;
+    let (_, output) = run(&files, "check served.yaml --bootstrap same.yaml", "");
+    assert!(output.contains(warning), "{output}");
+    let (_, output) = run(&files, "check served.yaml --bootstrap other.yaml", "");
+    assert!(!output.contains("warning[static]"), "{output}");
+}
+
+#[test]
 fn a_bootstrap_keeps_the_sections_and_the_needed_clusters_of_a_static_file() {
     let files = directory(&[("envoy.yaml", STATIC)]);
     let (code, output) = run(&files, "bootstrap --id new --from envoy.yaml", "");
