@@ -66,7 +66,7 @@ mod write;
 #[doc(hidden)]
 pub use extensions::missing_extensions;
 #[doc(hidden)]
-pub use free_texts::visit_free_texts;
+pub use free_texts::{ClassifiedJson, ClassifiedText};
 pub use grpc_bootstrap::{GrpcBootstrap, GrpcServer};
 pub use json::{InvalidJson, from_json, to_json};
 #[doc(hidden)]

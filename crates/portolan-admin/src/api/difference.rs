@@ -57,11 +57,11 @@ pub struct ResourceChangeJson {
 
 /// A field that was added, changed or removed, or a list whose elements have another order.
 #[derive(Debug, Deserialize, Serialize)]
-pub struct FieldChangeJson {
+pub struct FieldChangeJson<T = Value> {
     /// For example `virtual_hosts[shop].routes[0].route.cluster`.
     pub path: String,
-    pub before: Option<Value>,
-    pub after: Option<Value>,
+    pub before: Option<T>,
+    pub after: Option<T>,
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize, Serialize)]

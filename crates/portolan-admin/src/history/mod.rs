@@ -14,6 +14,7 @@ mod fields;
 mod kept;
 mod nodes;
 mod previous;
+mod tree;
 mod updates;
 
 use std::collections::BTreeMap;

@@ -3,13 +3,14 @@
 //! A plan ends up in a pull request, and any free text can be a secret: a header for the backend, a script, a matcher. So beyond
 //! the redaction of `portolan diff`, a text is shown only if it is a duration, a number, the value of an enum, or in a listed field.
 
+use std::collections::BTreeMap;
+
 use portolan::admin::fields_between;
-use portolan::core::REDACTED;
 use portolan::core::internal::text::cut_middle;
 use portolan::explain::is_credential;
 use portolan::types::Any;
-use portolan_files::{Printer, visit_free_texts};
-use serde_json::{Map, Value, json};
+use portolan_files::{ClassifiedJson as Json, ClassifiedText as Text, Printer};
+use serde_json::Value;
 
 use super::map_keys::PUBLIC_MAPS;
 
@@ -52,9 +53,6 @@ const PUBLIC_FIELDS: &[&str] = &[
     "upgrade_type",
 ];
 
-/// Encloses a text that the differ compares, and that the output leaves out. No text contains it otherwise.
-const HIDDEN: char = '\0';
-
 /// A line for each changed field of these messages. The text before a pair is the name of its filter, or empty.
 pub(super) fn describe<'m>(
     messages: impl IntoIterator<Item = (&'m str, [Option<&'m Any>; 2])>,
@@ -62,7 +60,7 @@ pub(super) fn describe<'m>(
     let mut lines = Vec::new();
     let mut omitted = 0;
     for (filter, sides) in messages {
-        let [mut before, mut after] = sides.map(|side| side.map_or_else(|| json!({}), comparable));
+        let [mut before, mut after] = sides.map(|side| side.map_or_else(empty_object, comparable));
         add_missing_objects(&mut before, &after);
         add_missing_objects(&mut after, &before);
         let (fields, unlisted) = fields_between(&before, &after);
@@ -71,7 +69,7 @@ pub(super) fn describe<'m>(
         for field in fields {
             let [before, after] = [field.before, field.after]
                 .map(|side| side.as_ref().map_or_else(|| "unset".to_owned(), show));
-            let path = without_hidden(&field.path);
+            let path = field.path;
             if before == after {
                 lines.push(format!("{filter}{colon}{path} changed"));
                 continue;
@@ -108,99 +106,111 @@ fn shortened(values: [&str; 2]) -> [String; 2] {
     })
 }
 
-fn comparable(message: &Any) -> Value {
-    let mut json = Printer::new().json(&message.type_url, &message.value);
-    visit_free_texts(&mut json, &mut |field, value| {
-        let has_parameter = value.as_str().is_some_and(|text| text.contains(['?', '=']));
-        let has_marker = value.as_str().is_some_and(|text| text.contains(HIDDEN));
-        let is_public = PUBLIC_FIELDS.contains(&field) || PUBLIC_MAPS.contains(&field);
-        if has_parameter || has_marker || !is_public {
-            let text = value
-                .as_str()
-                .map_or_else(|| value.to_string(), str::to_owned);
-            *value = format!("{HIDDEN}{}{HIDDEN}", text.replace(HIDDEN, "\\0")).into();
-        }
-    });
-    if let Some(fields) = json.as_object_mut() {
-        fields.remove("@type");
+fn empty_object() -> Json {
+    Json::Object(BTreeMap::new())
+}
+
+fn comparable(message: &Any) -> Json {
+    let printed = Printer::new().json(&message.type_url, &message.value);
+    let mut json = Json::new(printed, &is_secret);
+    if let Json::Object(fields) = &mut json {
+        fields.remove(&Text::public("@type"));
         name_headers(fields);
     }
     json
 }
 
+fn is_secret(field: &str, value: &Value) -> bool {
+    let text = value.as_str().unwrap_or_default();
+    let has_parameter = text.contains(['?', '=']);
+    let is_public = PUBLIC_FIELDS.contains(&field) || PUBLIC_MAPS.contains(&field);
+    has_parameter || is_binary(text) || !is_public
+}
+
+/// Such a text is no name or path, and would turn the plan into a binary file.
+fn is_binary(text: &str) -> bool {
+    text.contains('\0')
+}
+
 /// The differ pairs the elements of a list by their `name`. Each client sees the headers of a response, so these show their values.
-fn name_headers(fields: &mut Map<String, Value>) {
-    let revealed = |text: &Value| {
-        text.as_str()
-            .unwrap_or_default()
-            .trim_matches(HIDDEN)
-            .to_owned()
-    };
+fn name_headers(fields: &mut BTreeMap<Text, Json>) {
     for (field, is_for_clients) in [
         ("request_headers_to_add", false),
         ("response_headers_to_add", true),
     ] {
-        let options = fields.get_mut(field).and_then(Value::as_array_mut);
-        for option in options
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_object_mut)
-        {
-            let Some(Value::Object(mut header)) = option.remove("header") else {
+        let Some(Json::List(options)) = fields.get_mut(&Text::public(field)) else {
+            continue;
+        };
+        for option in options {
+            let Json::Object(option) = option else {
                 continue;
             };
-            let name = revealed(&header.remove("key").unwrap_or_default());
+            let Some(Json::Object(mut header)) = option.remove(&Text::public("header")) else {
+                continue;
+            };
+            let name = match header.remove(&Text::public("key")) {
+                Some(Json::Text(name)) => revealed(&name),
+                _ => Text::public(""),
+            };
             if is_for_clients
-                && !is_credential(&name)
-                && let Some(value) = header.get_mut("value")
+                && !is_credential(name.expose())
+                && let Some(Json::Text(value)) = header.get_mut(&Text::public("value"))
                 // The query of a URL can have a credential.
-                && !revealed(value).contains('?')
+                && !value.expose().contains('?')
             {
-                *value = revealed(value).into();
+                *value = revealed(value);
             }
-            option.insert("name".to_owned(), name.into());
+            option.insert(Text::public("name"), Json::Text(name));
             option.extend(header);
         }
     }
 }
 
+fn revealed(text: &Text) -> Text {
+    Text::Public(text.expose().replace('\0', "\\0"))
+}
+
 /// With an empty `retry_policy` on the side that has none, the differ lists the fields of the other one. Likewise for a list of messages.
-fn add_missing_objects(json: &mut Value, other: &Value) {
-    let (Value::Object(fields), Value::Object(others)) = (json, other) else {
+fn add_missing_objects(json: &mut Json, other: &Json) {
+    let (Json::Object(fields), Json::Object(others)) = (json, other) else {
         return;
     };
     for (name, other) in others {
-        // Hidden keys look alike, so an added or removed entry stays in one line.
-        if name.contains(HIDDEN) && !fields.contains_key(name) {
+        // Secret keys look alike, so an added or removed entry stays in one line.
+        if name.is_secret() && !fields.contains_key(name) {
             continue;
         }
-        if other.as_object().is_some_and(|inner| !inner.is_empty()) {
-            add_missing_objects(fields.entry(name).or_insert_with(|| json!({})), other);
-        } else if other[0].is_object() {
-            fields.entry(name).or_insert_with(|| json!([]));
+        match other {
+            Json::Object(inner) if !inner.is_empty() => {
+                let own = fields.entry(name.clone()).or_insert_with(empty_object);
+                add_missing_objects(own, other);
+            }
+            Json::List(elements) if matches!(elements.first(), Some(Json::Object(_))) => {
+                fields
+                    .entry(name.clone())
+                    .or_insert_with(|| Json::List(Vec::new()));
+            }
+            _ => {}
         }
     }
 }
 
-/// A path has the keys of maps, and the names of the elements of lists.
-fn without_hidden(path: &str) -> String {
-    Vec::from_iter(path.split(HIDDEN).step_by(2)).join(REDACTED)
-}
-
 /// The value as in YAML's flow style.
-fn show(value: &Value) -> String {
+fn show(value: &Json) -> String {
     match value {
-        Value::String(text) if text.contains(HIDDEN) => REDACTED.to_owned(),
-        Value::String(text) => text.trim_start_matches("type.googleapis.com/").to_owned(),
-        Value::Array(elements) => {
+        Json::Text(text) => {
+            let shown = text.to_string();
+            shown.trim_start_matches("type.googleapis.com/").to_owned()
+        }
+        Json::List(elements) => {
             format!("[{}]", Vec::from_iter(elements.iter().map(show)).join(", "))
         }
-        Value::Object(fields) => {
-            let fields = fields.iter().filter(|(name, _)| *name != "@type");
-            let fields =
-                fields.map(|(name, value)| format!("{}: {}", without_hidden(name), show(value)));
+        Json::Object(fields) => {
+            let type_field = Text::public("@type");
+            let fields = fields.iter().filter(|(name, _)| **name != type_field);
+            let fields = fields.map(|(name, value)| format!("{name}: {}", show(value)));
             format!("{{{}}}", Vec::from_iter(fields).join(", "))
         }
-        _ => value.to_string(),
+        Json::Scalar(scalar) => scalar.to_string(),
     }
 }
