@@ -66,6 +66,7 @@ const LINES: &[&str] = &[
     "serve dir --resend-after-restart",
     "check a --deny-no-effect",
     "bootstrap --id n --ca a --follow-renewals b --write-to c",
+    "bootstrap --id n --initial-fetch-timeout 15s",
 ];
 
 /// Lines that also take [`CONNECTION`].
@@ -125,6 +126,7 @@ const DEFAULTS: &[(&str, &str, &str)] = &[
     ("rollback", "--until", "released"),
     ("rollback", "--wait", "2m"),
     ("plan", "--fail-on", "settings"),
+    ("bootstrap", "--initial-fetch-timeout", "0s"),
 ];
 
 /// Parses the line without running it. With `--help` at the end, the command still fails for an unknown flag before it.
