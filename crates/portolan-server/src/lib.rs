@@ -24,7 +24,7 @@
 //! # How a stream works
 //!
 //! Each stream has one task with its session and timers. The task only builds a response when the transport can send
-//! one, and always uses the newest publication. A slow client therefore skips publications, uses memory for only one
+//! one, and always uses the newest publication. A slow client therefore skips publications, has at most one queued
 //! response, and does not delay others. All streams share the encoded resources without copying them.
 //!
 //! Publishers only record their changes. One task of the server then wakes the affected streams.

@@ -11,8 +11,8 @@
 //!        └────────── frames ◀──────────────── Outlet::send
 //! ```
 //!
-//! The transport requests the next frame before the client can receive it, so one response can be ready early. Its size
-//! is limited, and the session does not send a further change of a type before the previous one was read.
+//! The transport requests the next frame before the client can receive it, so one response can be ready early. The session
+//! splits large responses where it can, and delays a further change of a type until the previous one was read or a time limit ends.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

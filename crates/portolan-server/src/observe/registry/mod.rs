@@ -3,7 +3,7 @@
 //! Each stream has its own record, which its task writes and readers copy. The index is only locked when a stream opens
 //! or closes, and while a reader copies pointers.
 //!
-//! The registry stores only versions, NACKs and times. For the resources of a node, a reader wakes the task of its stream, which
+//! The registry stores versions, NACKs, delays and ended streams, but no resources. For those, a reader wakes the task of a stream, which
 //! answers between two responses. A copy would cost time for each publication, and a lock would let a reader delay a stream. The answer
 //! can lack the resources of a stream that is busy for seconds.
 
