@@ -74,7 +74,7 @@ impl NodeVerdict {
     pub(crate) fn of_ended(stream: &EndedStream) -> Self {
         Self {
             state: NodeState::Disconnected,
-            since: stream.ended(),
+            since: stream.disconnected_since(),
             reason: Some(stream.reason().to_owned()),
             waits_for_secrets: false,
         }

@@ -222,6 +222,13 @@ impl SessionConfig {
         self.max_response.saturating_sub(url.as_str().len() + HEAD)
     }
 
+    /// See [`with_max_response`](Self::with_max_response).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn max_response(&self) -> usize {
+        self.max_response
+    }
+
     pub(crate) fn ttl(&self) -> TtlPolicy {
         self.ttl
     }

@@ -165,7 +165,10 @@ pub use crate::observe::{
     TypeStatus,
 };
 #[doc(hidden)]
-pub use crate::observe::{ExtensionCohort, ExtensionTypes, NodeSummaries, StreamInspection};
+pub use crate::observe::{
+    ExtensionCohort, ExtensionTypes, NodeSummaries, OversizedFailure, OversizedResponse,
+    StreamInspection,
+};
 #[cfg(feature = "reflection")]
 pub use crate::reflection::reflection;
 pub use crate::server::XdsServer;

@@ -3,6 +3,7 @@
 use std::hash::Hash;
 use std::net::SocketAddr;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan_core::internal::{GRPC_SERVER_PREFIX, lock};
 use portolan_core::well_known::LISTENER;
@@ -36,6 +37,7 @@ pub(crate) struct ClientLog {
     unknown_service: Limited,
     unserved_rest: Limited,
     served_after_shutdown: Limited,
+    has_warned_of_split_start: AtomicBool,
     events: [Limited; EVENT_KINDS],
 }
 
@@ -113,12 +115,22 @@ impl ClientLog {
         });
     }
 
-    /// Writes the line of a stream's event. Lines of level DEBUG have no limit.
-    pub(crate) fn event(&self, node: &str, event: &Event, line: impl FnOnce(u64)) {
+    /// Writes the line of a stream's event. Lines of level DEBUG have no limit. `secrets` are those that the event NACKs.
+    pub(crate) fn event(
+        &self,
+        node: &str,
+        event: &Event,
+        secrets: &[Name],
+        line: impl FnOnce(u64),
+    ) {
         let (kind, type_url, detail): (_, _, Option<&str>) = match event {
             Event::Nacked {
                 type_url, message, ..
-            } => (0, type_url, Some(message)),
+            } => {
+                // Envoy has the same message for different secrets.
+                let cause = (node, type_url.as_str(), message, secrets);
+                return self.events[0].write(cause, line);
+            }
             Event::Resent { type_url, .. } => (1, type_url, None),
             Event::WildcardDropped { type_url } => (2, type_url, None),
             Event::UnsupportedVariant { type_url, .. } => (3, type_url, None),
@@ -189,6 +201,23 @@ impl ClientLog {
         self.unknown_names.write((type_url, names), |suppressed| {
             tracing::warn!(node, peer, group, type_url, names = ?Few(names), remedy, suppressed, "client requests names that do not exist");
         });
+    }
+
+    /// A starting Envoy is sent its first response in parts. The remedy is the same for all nodes, so one line suffices.
+    pub(crate) fn split_start(&self, stream: &StreamInfo, type_url: &TypeUrl) {
+        if self.has_warned_of_split_start.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        let (node, peer) = node_and_peer(stream);
+        let type_url = type_url.as_str();
+        let remedy = "unless a relay limits the size of messages, raise with_max_response_size, or --max-response-size for `portolan serve`, above the total size of this type";
+        tracing::warn!(
+            node,
+            peer,
+            type_url,
+            remedy,
+            "starting Envoy can become ready after the first part of a split response, and fail requests"
+        );
     }
 
     /// A client has called a service of Envoy's API that the routes do not have.

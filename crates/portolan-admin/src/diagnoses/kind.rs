@@ -31,6 +31,7 @@ pub(crate) enum DiagnosisKind {
     ExpiredHandshakes,
     MissingExtension,
     UnreportedLoad,
+    Oversized,
     Refused,
     NoNodes,
     Unknown,
@@ -115,7 +116,7 @@ impl DiagnosisKind {
     }
 }
 
-const ADVICE: [(DiagnosisKind, &str, &str); 25] = [
+const ADVICE: [(DiagnosisKind, &str, &str); 26] = [
     (
         DiagnosisKind::Unavailable,
         "The source is unavailable",
@@ -230,6 +231,11 @@ const ADVICE: [(DiagnosisKind, &str, &str); 25] = [
         DiagnosisKind::UnreportedLoad,
         "Rollouts cannot see the errors of a cluster",
         "A change that makes these requests fail passes the check of error rates. Watch the proxies' own metrics during a rollout, or add a health check that reads them.",
+    ),
+    (
+        DiagnosisKind::Oversized,
+        "A response is too large for some nodes",
+        "Make the resource smaller or divide it, or raise the message limit of the client or its relay, which is 4 MiB in gRPC. Until then, these nodes keep their old version, and can miss other changes too.",
     ),
     (
         DiagnosisKind::Refused,

@@ -10,6 +10,7 @@ mod kind;
 mod lines;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod oversized;
 mod unreported;
 
 use std::collections::BTreeSet;
@@ -85,6 +86,7 @@ impl Origins {
         diagnoses.extend(self.certificates.diagnoses(self, SystemTime::now()));
         diagnoses.extend(self.extensions.diagnoses(self));
         diagnoses.extend(self.unreported.diagnoses(self, SystemTime::now()));
+        diagnoses.extend(oversized::diagnoses(self.xds.status()));
         if let Some(since) = self.xds.expired_handshakes_since() {
             diagnoses.push(Diagnosis::new(
                 DiagnosisKind::ExpiredHandshakes,

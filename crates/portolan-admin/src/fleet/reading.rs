@@ -243,7 +243,7 @@ fn lost_nodes(fleet: &Fleet, nodes: &[&ListedNode], now: SystemTime) -> Option<D
     let ended = fleet.xds.status().all_ended_streams();
     let ended = ended.iter().filter(|stream| stream.group().is_some());
     let elsewhere = nodes.iter().filter(|node| node.replica.is_some());
-    let ends = ended.map(|stream| (stream.ended(), stream.node()));
+    let ends = ended.map(|stream| (stream.disconnected_since(), stream.node()));
     let last = ends
         .chain(elsewhere.map(|node| (node.since, &*node.id)))
         .max();

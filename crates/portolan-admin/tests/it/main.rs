@@ -17,6 +17,7 @@ mod missing_secrets;
 mod notes;
 mod on_call;
 mod operators;
+mod oversized;
 mod page;
 mod released;
 mod replaced;

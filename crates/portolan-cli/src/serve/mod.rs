@@ -15,6 +15,7 @@ mod open_files;
 mod page;
 mod protection;
 mod remembered;
+mod size;
 mod steering;
 
 use std::error::Error;
@@ -66,6 +67,10 @@ pub(crate) struct Args {
     /// Also serve the REST variant of the protocol, and accept HTTP/1.1.
     #[arg(long)]
     rest: bool,
+    /// Split responses above this size, in bytes, KiB or MiB. A starting delta Envoy can become ready after the first part, so
+    /// raise this above the total size of all listeners, of all clusters and of all virtual hosts. gRPC clients accept 4 MiB.
+    #[arg(long, value_name = "SIZE", default_value = "4MiB", value_parser = size::bytes)]
+    max_response_size: usize,
     /// Treat the names that a reconnecting delta client lists in `initial_resource_versions` as subscriptions, as Istio does.
     /// Junction needs this.
     #[arg(long)]
@@ -195,6 +200,7 @@ async fn serve(args: Args) -> Result<(), Box<dyn Error>> {
     };
     let mut builder = ControlPlane::builder(binding.clone(), translate)
         .with_checks(args.directory.proxies().publication_checks())
+        .with_server(move |server| server.with_max_response_size(args.max_response_size))
         .with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard))
         .with_publish_loop(|publish_loop| publish_loop.with_last_good_in_source());
     if args.resend_after_restart || args.no_resend_after_restart {

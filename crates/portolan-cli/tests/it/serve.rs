@@ -73,6 +73,18 @@ async fn each_group_receives_its_folder_and_changes_of_the_files() {
 }
 
 #[tokio::test]
+async fn max_response_size_decides_whether_a_response_is_split() {
+    let directory = TempDir::new().unwrap();
+    let names = ["a", "b"].map(|letter| letter.repeat(200));
+    write(directory.path(), "all.yaml", &[&names[0], &names[1]]);
+    for (size, resources) in [("1KiB", 1), ("2KiB", 2)] {
+        let server = Server::start_with(directory.path(), &["--max-response-size", size]);
+        let mut client = server.client("").await;
+        assert_eq!(client.accept_names().await.len(), resources, "{size}");
+    }
+}
+
+#[tokio::test]
 async fn after_an_invalid_change_clients_keep_the_previous_resources() {
     let directory = TempDir::new().unwrap();
     let path = directory.path();

@@ -1,6 +1,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use portolan_core::internal::nack_text::NackText;
 use portolan_core::{Blame, Name};
@@ -23,6 +24,8 @@ struct Causes {
     /// The messages whose invalid resources are known, oldest first.
     explained: VecDeque<(Arc<str>, BTreeSet<Name>)>,
     others: Others,
+    /// The resources that can have caused the last NACK. Only kept for secrets, whose errors name none.
+    last_names: Vec<Name>,
 }
 
 /// The state of the NACKed resources that are not known to be invalid.
@@ -96,6 +99,14 @@ impl NackCauses {
     /// Sets the message for resources that the client NACKed on an earlier stream.
     pub(crate) fn suspect_all(&mut self, message: Arc<str>) {
         self.0.get_or_insert_default().others = Others::Suspects(message);
+    }
+
+    pub(crate) fn set_last_names(&mut self, names: Vec<Name>) {
+        self.0.get_or_insert_default().last_names = names;
+    }
+
+    pub(crate) fn last_names(&self) -> &[Name] {
+        self.0.as_ref().map_or(&[], |causes| &causes.last_names)
     }
 
     /// The blame and the message of a resource that counts as NACKed.

@@ -100,6 +100,10 @@ impl Turns {
         }
     }
 
+    pub(crate) fn has_further_parts(&self) -> bool {
+        self.current.as_ref().is_some_and(Turn::has_further_parts)
+    }
+
     /// Drops the current turn, because the stream failed.
     pub(crate) fn abort(&mut self) {
         self.current = None;

@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use portolan_core::well_known::SECRET;
 use portolan_core::{Name, Publication, Selection, Snapshot, TypeUrl, View};
 
 use self::previous_stream::{Effect, PreviousStream};
@@ -421,6 +422,21 @@ impl Session {
     pub fn is_paced(&self) -> bool {
         let mut types = self.client.types.iter();
         types.any(|state| state.in_flight.pacing.is_waiting())
+    }
+
+    /// Whether the last response is a part of a split one, and further parts follow.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_further_parts(&self) -> bool {
+        self.turns.has_further_parts()
+    }
+
+    /// The secrets that can have caused the last [`Event::Nacked`] of their type.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_nacked_secrets(&self) -> &[Name] {
+        let state = self.client.state(&SECRET);
+        state.map_or(&[], |state| state.nacked.causes.last_names())
     }
 
     /// The number of subscribed names of all types.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portolan_core::well_known::SECRET;
 use portolan_core::{Node, Settlement, Snapshot, TurnEnd};
 use portolan_engine::{Event, Fetch, Request, Response, SotwRequest};
 use tokio::time::Instant;
@@ -107,7 +108,16 @@ fn infer_nack(
             ),
             stale: false,
         };
-        notify_inferred(stream, &event);
+        let mut secrets = Vec::new();
+        if response.type_url == SECRET {
+            secrets.extend(
+                response
+                    .resources
+                    .iter()
+                    .map(|secret| secret.name().clone()),
+            );
+        }
+        notify_inferred(stream, &event, &secrets);
     }
     is_nacked
 }

@@ -37,6 +37,11 @@ impl LongWaits {
         self.has_resources |= !request.versions().is_empty();
     }
 
+    /// Whether the client has reported a version. In delta, only a client that reconnects does.
+    pub(super) fn has_resources(&self) -> bool {
+        self.has_resources
+    }
+
     /// The time of the next warning. The clock of the session starts at `epoch`.
     pub(super) fn deadline(&self, session: &Session, epoch: Instant) -> Option<Instant> {
         match session.oldest_unknown_name() {

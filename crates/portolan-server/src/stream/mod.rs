@@ -11,6 +11,8 @@
 //! | `fetch` | the replacement of the main loop for unary calls |
 //! | `events` | passes protocol events to the log, the source and the observers |
 //! | `long_waits` | warns of a client that waits for a snapshot or a name that does not exist |
+//! | `oversized` | finds out whether a client disconnects at an oversized response |
+//! | `nack_secrets` | redacts the secrets in the text of a NACK |
 //! | `open_streams` | closes streams from outside of their tasks |
 //! | `watched_view` | the view with its turns |
 //! | `new_subscriptions` | the names that the view reports with the end of a turn |
@@ -29,6 +31,7 @@ mod nack_secrets;
 mod new_subscriptions;
 mod open_streams;
 mod opening;
+mod oversized;
 mod postponed_request;
 mod signal;
 mod state;

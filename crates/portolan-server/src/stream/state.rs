@@ -11,6 +11,7 @@ use portolan_engine::Scope;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::body::{self, Outlet, ResponseBody};
+use super::oversized::OversizedWatch;
 use super::signal::{Flag, Signal};
 use crate::limits::stream_count::Place;
 use crate::observe::StreamRecord;
@@ -45,6 +46,7 @@ pub(super) struct OpenStream {
     pub(super) drain: DrainWatch,
     /// The time at which the stream reaches its maximum age.
     pub(super) expires: Option<Instant>,
+    pub(super) oversized: OversizedWatch,
     reported: bool,
     _place: Place,
 }
@@ -68,6 +70,7 @@ impl OpenStream {
             info,
             signal,
             outlet,
+            oversized: OversizedWatch::default(),
             reported: false,
             _place: place,
         };
@@ -171,6 +174,8 @@ impl OpenStream {
         let code = status.code();
         let text = status.message();
         tracing::debug!(reason = reason.name(), ?code, text, "stream closed");
+        // The record of the ended stream depends on this result.
+        self.oversized.closed(&self.server, &self.info, reason);
         self.observe(|callbacks, stream| callbacks.stream_closed(stream, reason));
     }
 }

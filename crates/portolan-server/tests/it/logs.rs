@@ -20,6 +20,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, registry};
 
 use crate::client::{Client, DELTA, SOTW, clusters, delta_clusters, nack};
+use crate::large_responses;
 use crate::own_node_only::OwnNodeOnly;
 use crate::source::TestSource;
 use crate::warnings::Warnings;
@@ -250,6 +251,8 @@ async fn live() {
     reconnect_with_unknown_clusters().await;
     open_stream_with_transitions().await;
     crate::unknown_past::cause_resend().await;
+    let starting_envoy = large_responses::first_request("envoy", &CLUSTER);
+    large_responses::read_all(&large_responses::server(&CLUSTER), &starting_envoy).await;
     let source = TestSource::with_clusters(&[("a", b"1")]);
     let xds = XdsServer::builder(Arc::new(source.clone()))
         .with_callbacks(Arc::new(Panics))

@@ -16,6 +16,7 @@ mod fetch;
 mod health;
 mod http2;
 mod incomplete_requests;
+mod large_responses;
 mod lifecycle;
 mod load_reports;
 mod logs;
@@ -24,6 +25,7 @@ mod loopback;
 #[cfg(feature = "metrics")]
 mod metrics;
 mod mtls;
+mod nacked_secrets;
 mod nodes;
 mod observers;
 mod own_node_only;

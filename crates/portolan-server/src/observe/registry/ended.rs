@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use portolan_core::internal::lock;
 use tonic::Code;
 
+use super::oversized::OversizedFailures;
 use crate::text::cut;
 use crate::{CloseReason, StreamInfo};
 
@@ -12,7 +13,7 @@ use crate::{CloseReason, StreamInfo};
 const MAX_ENDED: usize = 1024;
 
 /// The longest remembered text of a client, in bytes.
-const MAX_TEXT: usize = 512;
+pub(super) const MAX_TEXT: usize = 512;
 
 /// A stream that has ended.
 #[derive(Clone, Debug)]
@@ -22,6 +23,8 @@ pub struct EndedStream {
     group: Option<Arc<str>>,
     opened: SystemTime,
     ended: SystemTime,
+    /// See [`OversizedFailures::failing_since`].
+    failing_since: Option<SystemTime>,
     code: Code,
     reason: Box<str>,
 }
@@ -39,6 +42,7 @@ impl EndedStream {
             group: stream.group().map(|group| cut(group, MAX_TEXT).into()),
             opened,
             ended: SystemTime::now(),
+            failing_since: None,
             code: reason.status().code(),
             reason: cut(&reason.to_string(), MAX_TEXT).into(),
         }
@@ -74,6 +78,13 @@ impl EndedStream {
         self.ended
     }
 
+    /// Since when the node counts as disconnected. A stream that ends at an oversized response does not count as its return.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disconnected_since(&self) -> SystemTime {
+        self.failing_since.unwrap_or(self.ended)
+    }
+
     /// The status that the client received, unless it had disconnected.
     #[must_use]
     pub fn code(&self) -> Code {
@@ -87,12 +98,17 @@ impl EndedStream {
     }
 }
 
-/// The last streams that ended, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct EndedStreams(Mutex<VecDeque<EndedStream>>);
+pub(super) struct EndedStreams {
+    /// The last streams that ended, oldest first.
+    last: Mutex<VecDeque<EndedStream>>,
+    /// Kept by node, because `last` has only a second's streams of a fleet that keeps reconnecting.
+    pub(super) oversized: OversizedFailures,
+}
 
 impl EndedStreams {
-    pub(super) fn add(&self, stream: EndedStream) {
+    pub(super) fn add(&self, mut stream: EndedStream) {
+        stream.failing_since = self.oversized.failing_since(&stream.node, stream.id);
         let mut streams = self.lock();
         if streams.len() == MAX_ENDED {
             streams.pop_front();
@@ -115,7 +131,7 @@ impl EndedStreams {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<EndedStream>> {
-        lock(&self.0)
+        lock(&self.last)
     }
 }
 
