@@ -99,10 +99,7 @@ pub(super) async fn put(plane: &Plane, name: &str, revision: u64) {
 }
 
 pub(super) async fn delete(plane: &Plane, name: &str) {
-    plane
-        .edit(|model| _ = model.remove(HOSTS, name))
-        .await
-        .unwrap();
+    plane.edit(|model| model.remove(HOSTS, name)).await.unwrap();
 }
 
 /// The state of a host with its includes, after the server has read all requests.
