@@ -81,7 +81,6 @@ impl SafeTimes {
     /// listeners. Default 20 s: Envoy stops waiting for endpoints after 15 s, and activates the cluster without them.
     /// `Duration::MAX` sets no limit. [`Event::UpdateDelayEnded`](crate::Event::UpdateDelayEnded) reports updates that
     /// reached it.
-    // Envoy: `Utility::configSourceInitialFetchTimeout` and `EdsClusterImpl::onConfigUpdateFailed`.
     ///
     /// The limit applies while a cluster is new to the client and not active yet, or while the update only shifts requests from
     /// clusters with endpoints to empty ones. The wait for a cluster that the client NACKed has no limit. Any other wait takes at
@@ -89,6 +88,7 @@ impl SafeTimes {
     /// publication once a later one changes the delayed listener or its routes again.
     #[must_use]
     pub fn with_max_update_delay(mut self, time: Duration) -> Self {
+        // For Envoy's 15 s, see `Utility::configSourceInitialFetchTimeout` and `EdsClusterImpl::onConfigUpdateFailed`.
         self.max_update_delay = time;
         self
     }
