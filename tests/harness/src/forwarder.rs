@@ -7,12 +7,15 @@ use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{ClosedPort, Identity, TestError};
+
+/// The number of reads that a delay line holds. Beyond that, the sender waits, as it does for a full TCP window.
+const MAX_IN_FLIGHT: usize = 1024;
 
 /// Forwards the TCP connections of loopback ports to servers. Dropping it closes the ports and the connections.
 pub struct Forwarder {
@@ -35,6 +38,8 @@ struct Shape {
     /// Responses with this text wait.
     held: Option<&'static str>,
     is_holding: bool,
+    /// The delay in each direction.
+    latency: Duration,
 }
 
 impl Forwarder {
@@ -51,6 +56,19 @@ impl Forwarder {
     /// Accepts TLS in front of a server without TLS.
     pub async fn with_tls(server: SocketAddr, identity: &Identity) -> Result<Self, TestError> {
         Self::start([server], Some(identity.acceptor(None)?)).await
+    }
+
+    /// Forwards to one server, and delays each direction by half of `round_trip`. [`limit`](Self::limit) and
+    /// [`hold`](Self::hold) have no effect on these connections.
+    pub async fn with_round_trip(
+        server: SocketAddr,
+        round_trip: Duration,
+    ) -> Result<Self, TestError> {
+        let forwarder = Self::to(server).await?;
+        forwarder
+            .shape
+            .send_modify(|shape| shape.latency = round_trip / 2);
+        Ok(forwarder)
     }
 
     async fn start(
@@ -190,6 +208,12 @@ async fn forward(
     server.set_nodelay(true)?;
     let (mut requests, mut to_client) = split(client);
     let (mut responses, mut to_server) = server.split();
+    let latency = shape.borrow().latency;
+    if !latency.is_zero() {
+        let requests = delay_line(requests, to_server, latency);
+        let responses = delay_line(responses, to_client, latency);
+        return tokio::try_join!(requests, responses).map(drop);
+    }
     let requests = async {
         copy(&mut requests, &mut to_server).await?;
         to_server.shutdown().await
@@ -204,6 +228,32 @@ async fn forward(
         to_client.shutdown().await
     };
     tokio::try_join!(requests, responses).map(drop)
+}
+
+/// Writes all bytes `latency` after their arrival. Reading continues meanwhile, so the delays of successive messages do not add up.
+async fn delay_line(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    latency: Duration,
+) -> io::Result<()> {
+    let (sender, mut in_flight) = mpsc::channel::<(Instant, Vec<u8>)>(MAX_IN_FLIGHT);
+    let read = async move {
+        let mut buffer = vec![0; 1 << 16];
+        while let length @ 1.. = from.read(&mut buffer).await? {
+            let chunk = (Instant::now() + latency, buffer[..length].to_vec());
+            sender.send(chunk).await.map_err(io::Error::other)?;
+        }
+        Ok::<_, io::Error>(())
+    };
+    let write = async {
+        while let Some((due, bytes)) = in_flight.recv().await {
+            sleep_until(due).await;
+            to.write_all(&bytes).await?;
+            to.flush().await?;
+        }
+        to.shutdown().await
+    };
+    tokio::try_join!(read, write).map(drop)
 }
 
 async fn delay(response: &[u8], shape: &watch::Sender<Shape>) {
@@ -227,6 +277,22 @@ mod tests {
 
     /// Long enough for a response that is not withheld to arrive, on most machines. A slow one cannot fail the test.
     const QUIET: Duration = Duration::from_millis(100);
+
+    #[tokio::test(start_paused = true)]
+    async fn the_delays_of_successive_messages_do_not_add_up() -> Result<(), TestError> {
+        let (mut sender, from) = tokio::io::duplex(16);
+        let (to, mut receiver) = tokio::io::duplex(16);
+        tokio::spawn(delay_line(from, to, Duration::from_millis(20)));
+        let started = Instant::now();
+        sender.write_u8(1).await?;
+        sleep(Duration::from_millis(5)).await;
+        sender.write_u8(2).await?;
+        for expected in [(1, 20), (2, 25)] {
+            let byte = receiver.read_u8().await?;
+            assert_eq!((byte, started.elapsed().as_millis()), expected);
+        }
+        Ok(())
+    }
 
     #[tokio::test]
     async fn each_fault_stops_responses_until_it_ends() -> Result<(), TestError> {
