@@ -56,6 +56,11 @@ fn a_mistake_appears_only_in_the_status_of_its_tenant() {
             "shop.example",
             "is not blog.example or below",
         ),
+        (
+            r#""rules""#,
+            r#""clients": ["10.0.0.0/8"], "rules""#,
+            "needs a certificate",
+        ),
         ("blog.example", "*.blog.example", "has a wildcard"),
         (
             r#""forward": "web""#,

@@ -1,4 +1,5 @@
-//! The API of the tenants: `PUT`, `GET` and `DELETE` on `/tenants/NAME`. A directory stands for your database.
+//! The API of the tenants: `PUT`, `GET` and `DELETE` on `/tenants/NAME`, and `GET` on `/tenants/NAME/hosts/HOST`. A directory
+//! stands for your database.
 //!
 //! The API does not authenticate tenants, so it only listens on the loopback interface.
 
@@ -7,6 +8,7 @@ use std::fmt::Display;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -24,6 +26,9 @@ use tokio::task::block_in_place;
 use crate::GROUP;
 use crate::model::{ADDRESSES, CERTIFICATES, HEALTH_CHECKS, HOSTS, Tenant, names};
 use crate::translate::{BACKEND, CERTIFICATE, ENDPOINTS, HOST};
+
+/// The longest wait for the verdict on a host.
+const DEADLINE: Duration = Duration::from_secs(10);
 
 type Reply<T> = Result<T, (StatusCode, String)>;
 
@@ -64,6 +69,7 @@ impl Api {
         let tenant = get(status).put(put).delete(delete);
         Router::new()
             .route("/tenants/{name}", tenant)
+            .route("/tenants/{name}/hosts/{host}", get(verdict))
             .with_state(Arc::new(self))
     }
 
@@ -140,6 +146,20 @@ async fn status(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Reply<
         "certificates": api.statuses(&name, CERTIFICATES, CERTIFICATE, Some(&SECRET)),
     });
     Ok(format!("{status:#}\n"))
+}
+
+/// Waits until the last change of a host is live, has failed or is NACKed. A deleted or unknown host is `unused`.
+async fn verdict(
+    State(api): State<Arc<Api>>,
+    Path((name, host)): Path<(String, String)>,
+) -> Reply<String> {
+    file_name(&name)?;
+    let key = format!("{name}/{host}");
+    let status = api.publisher.wait_for_part(HOST, &key, DEADLINE).await;
+    let status = status.map_err(failed)?;
+    let mut verdict = describe(&status, false);
+    verdict["state"] = json!(status.state().to_string());
+    Ok(format!("{verdict:#}\n"))
 }
 
 fn describe(status: &PartStatus, is_kept: bool) -> Value {

@@ -10,6 +10,7 @@
 //! `docs/guide/multi-tenant-gateway.md` explains the parts. `cargo xtask day` runs this program with four Envoys.
 
 mod api;
+mod metrics;
 mod model;
 mod translate;
 
@@ -45,6 +46,9 @@ struct Args {
     /// The local port for the API of the tenants.
     #[arg(long, default_value_t = 18003)]
     api: u16,
+    /// The local port for Prometheus metrics.
+    #[arg(long)]
+    metrics: Option<u16>,
     #[command(flatten)]
     settings: Settings,
     /// The value of `--drain-time-s` of the proxies.
@@ -66,6 +70,9 @@ async fn main() -> Result<(), BoxError> {
     let args = Args::parse();
     tracing_subscriber::fmt().init();
     let token = Token::from_file(args.state.join("token"))?;
+    if let Some(port) = args.metrics {
+        metrics::serve(port).await?;
+    }
     let plane = start(&args)?;
     // Tenants get their errors even while no proxy is connected.
     plane.publisher().serve_group(&GROUP.to_owned());

@@ -43,6 +43,10 @@ pub(crate) struct Host {
     pub(crate) domain: String,
     /// With a certificate, HTTP only redirects to HTTPS.
     pub(crate) certificate: Option<String>,
+    /// Networks such as `10.0.0.0/8`. If there are any, the host serves only their clients, and only over HTTPS. Hosts with
+    /// different networks can share a domain.
+    #[serde(default)]
+    pub(crate) clients: Vec<String>,
     /// The first rule that matches applies.
     pub(crate) rules: Vec<Rule>,
 }

@@ -8,6 +8,7 @@ use portolan::build::gateway::LiteralHeadersExt as _;
 use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Tables, Tracked};
+use portolan::types::envoy::config::core::v3::CidrRange;
 use portolan::types::envoy::config::listener::v3::FilterChain;
 use portolan::types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use portolan::types::envoy::extensions::transport_sockets::tls::v3::Secret;
@@ -22,10 +23,13 @@ pub(crate) const BACKEND: Part = Part::new("backend", backend);
 pub(crate) const ENDPOINTS: Part = Part::new("endpoints", endpoints);
 pub(crate) const CERTIFICATE: Part = Part::new("certificate", certificate);
 
+/// If a filter chain matches more than 256 combinations, its collision with another chain can block the whole listener.
+const MAX_NETWORKS: usize = 100;
+
 /// The share of one host in the resources that all tenants use.
 #[derive(PartialEq)]
 pub(crate) struct Site {
-    http: VirtualHost,
+    http: Option<VirtualHost>,
     https: Option<FilterChain>,
 }
 
@@ -41,7 +45,7 @@ fn gateway(_group: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result
     for key in model.keys(HOSTS, "") {
         // A host that was never valid is left out, and its status has the error. Returning it here would stop all tenants.
         if let Ok(site) = model.include_last_good(HOST, key) {
-            hosts.push(site.http.clone());
+            hosts.extend(site.http.clone());
             chains.extend(site.https.clone());
         }
     }
@@ -65,8 +69,11 @@ fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site
     let routes = routes.collect::<Result<Vec<_>, _>>()?;
     let served = build::virtual_host(key, [&domain], routes);
     let Some(name) = &host.certificate else {
+        if !host.clients.is_empty() {
+            return Err("a host with `clients` needs a certificate".into());
+        }
         return Ok(Arc::new(Site {
-            http: served,
+            http: Some(served),
             https: None,
         }));
     };
@@ -76,10 +83,32 @@ fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site
     out.add(&route_configuration(&routes, vec![served]))?;
     let tls = build::downstream_tls(secret).with_alpn(["h2", "http/1.1"]);
     let chain = chain(&routes).with_name(key);
+    let mut chain = chain.with_server_names([&domain]).with_tls(&tls);
+    let criteria = chain.filter_chain_match.get_or_insert_default();
+    criteria.source_prefix_ranges = networks(&host.clients)?;
+    let redirect = build::virtual_host(key, [&domain], [build::https_redirect("/")]);
     Ok(Arc::new(Site {
-        http: build::virtual_host(key, [&domain], [build::https_redirect("/")]),
-        https: Some(chain.with_server_names([&domain]).with_tls(&tls)),
+        // Only one virtual host can have the domain.
+        http: host.clients.is_empty().then_some(redirect),
+        https: Some(chain),
     }))
+}
+
+/// The library checks the addresses, and finds two hosts with the same domain and network.
+fn networks(clients: &[String]) -> Result<Vec<CidrRange>, BoxError> {
+    if clients.len() > MAX_NETWORKS {
+        return Err(format!("a host can have at most {MAX_NETWORKS} networks").into());
+    }
+    let mut ranges = Vec::new();
+    for network in clients {
+        let malformed = || format!("the network {network:?} is not ADDRESS/LENGTH");
+        let (address, length) = network.split_once('/').ok_or_else(malformed)?;
+        ranges.push(CidrRange {
+            address_prefix: address.to_owned(),
+            prefix_len: Some(length.parse().map_err(|_| malformed())?),
+        });
+    }
+    Ok(ranges)
 }
 
 /// The library finds duplicate domains, but only this program knows their owners.
