@@ -14,10 +14,11 @@ pub(crate) fn short(workspace: &Workspace) -> Result<String> {
     Ok(String::new())
 }
 
-/// Each incident four times, with the number of today as the seed.
+/// Each incident four times, and then ten minutes of churn, with the number of today as the seed.
 pub(crate) fn long(workspace: &Workspace) -> Result<String> {
     let seed = (SystemTime::UNIX_EPOCH.elapsed()?.as_secs() / 86_400).to_string();
     run_with(workspace, &["--seed", &seed, "--passes", "4"])?;
+    run_with(workspace, &["--seed", &seed, "--churn-minutes", "10"])?;
     Ok(format!("seed {seed}"))
 }
 

@@ -40,6 +40,8 @@ pub(crate) enum Kind {
     Unreported,
     /// The fleet's JSON contradicts a node.
     FalseFleet,
+    /// A metric counts a node as behind, although the node has all changes.
+    FalseMetric,
     /// A command did not do what its preview or its result stated.
     FalseCommand,
     /// After the day, a node differs from that of a fresh control plane.
@@ -56,6 +58,7 @@ impl Kind {
             | Self::MissingAck
             | Self::Unreported
             | Self::FalseFleet
+            | Self::FalseMetric
             | Self::FalseCommand => "INV-17 Truth",
         }
     }
@@ -146,7 +149,11 @@ impl Findings {
         let (mut tolerated, mut failures) = (String::new(), String::new());
         for (&(kind, incident), found) in &self.found {
             let (count, tenants) = (found.tenants.values().sum::<usize>(), found.tenants.len());
-            let title = format!("{kind:?} during {incident:?}, {count} times in {tenants} tenants");
+            let during = match self.setting {
+                Setting::Churn(_) => String::new(),
+                _ => format!(" during {incident:?}"),
+            };
+            let title = format!("{kind:?}{during}, {count} times in {tenants} tenants");
             let _ = match known(kind, incident).filter(|_| !strict) {
                 Some(cause) => write!(tolerated, "\n  known: {title}: {cause}"),
                 None => write!(

@@ -1,4 +1,4 @@
-//! The process of the control plane, and its two HTTP APIs.
+//! The process of the control plane, and its HTTP APIs.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -22,6 +22,8 @@ pub(crate) enum Setting {
     Quarantine,
     /// With the quarantine too.
     Rollouts,
+    /// The defaults, with metrics and this drain time in seconds.
+    Churn(u32),
 }
 
 impl fmt::Display for Setting {
@@ -30,6 +32,7 @@ impl fmt::Display for Setting {
             Self::Defaults => "the defaults",
             Self::Quarantine => "the quarantine",
             Self::Rollouts => "rollouts",
+            Self::Churn(_) => "churn and distance",
         })
     }
 }
@@ -38,6 +41,7 @@ pub(crate) struct Gateway {
     pub(crate) xds: SocketAddr,
     admin: SocketAddr,
     api: SocketAddr,
+    metrics: SocketAddr,
     command: Command,
     process: Option<Child>,
     pub(crate) directory: TempDir,
@@ -74,20 +78,24 @@ impl Gateway {
             format!("--api={}", api.port()),
         ]);
         // With port 0, each Envoy chooses its own.
-        command.args([
-            "--http=127.0.0.1:0",
-            "--https=127.0.0.2:0",
-            "--drain-seconds=1",
-        ]);
+        command.args(["--http=127.0.0.1:0", "--https=127.0.0.2:0"]);
         command.args(match setting {
-            Setting::Defaults => &[][..],
+            Setting::Defaults | Setting::Churn(_) => &[][..],
             Setting::Quarantine => &["--quarantine"],
             Setting::Rollouts => &["--quarantine", "--canary-seconds=1", "--quorum=2"],
         });
+        let metrics = free_address().await?;
+        if let Setting::Churn(drain_seconds) = setting {
+            command.arg(format!("--metrics={}", metrics.port()));
+            command.arg(format!("--drain-seconds={drain_seconds}"));
+        } else {
+            command.arg("--drain-seconds=1");
+        }
         let mut gateway = Self {
             xds,
             admin,
             api,
+            metrics,
             command,
             process: None,
             directory,
@@ -142,6 +150,26 @@ impl Gateway {
             requests.spawn(async move { Ok((id, read(api, &format!("/tenants/{name}")).await?)) });
         }
         requests.join_all().await.into_iter().collect()
+    }
+
+    /// The result of `wait_for_part` for a host.
+    pub(crate) async fn verdict(&self, tenant: &str, host: &str) -> Result<Value, TestError> {
+        read(self.api, &format!("/tenants/{tenant}/hosts/{host}")).await
+    }
+
+    /// The sum of all series of a gauge. Only [`Setting::Churn`] has metrics.
+    pub(crate) async fn gauge(&self, name: &str) -> Result<f64, TestError> {
+        let page = send(self.metrics, "GET", "/metrics", &[], "").await?.body;
+        let mut values = Vec::new();
+        for line in page.lines() {
+            if line.split(['{', ' ']).next() == Some(name)
+                && let Some((_, value)) = line.rsplit_once(' ')
+            {
+                values.push(value.parse::<f64>()?);
+            }
+        }
+        ensure(!values.is_empty(), format!("the metrics lack {name}"))?;
+        Ok(values.iter().sum())
     }
 
     pub(crate) async fn admin(&self, path: &str) -> Result<Value, TestError> {

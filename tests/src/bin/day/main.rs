@@ -4,11 +4,13 @@
 //! ```text
 //! cargo xtask day                                          # the gate
 //! cargo xtask day --only defaults --incident rollback -v   # one setting and one incident, with each event
+//! cargo xtask day --churn-minutes 30                       # only the day with churn and distance
 //! ```
 //!
 //! `docs/internals/testing.md` describes the properties.
 
 mod audit;
+mod churn;
 mod findings;
 mod gateway;
 mod ledger;
@@ -50,6 +52,9 @@ struct Args {
     /// Play only this incident. Can be given several times.
     #[arg(long, value_enum)]
     incident: Vec<Incident>,
+    /// Play only the day with churn and distance, for this long.
+    #[arg(long, value_name = "MINUTES", conflicts_with_all = ["incident", "passes"])]
+    churn_minutes: Option<u32>,
     /// Fail for the known kinds of findings too.
     #[arg(long)]
     strict: bool,
@@ -63,6 +68,15 @@ struct Args {
 fn main() -> ExitCode {
     let args = Args::parse();
     let mut runner = Runner::new(&args.selection);
+    if args.incident.is_empty() {
+        let args = args.clone();
+        runner.add("a day with churn and distance", async move || {
+            churn::run(&args).await
+        });
+    }
+    if args.churn_minutes.is_some() {
+        return runner.finish(1);
+    }
     for setting in [Setting::Rollouts, Setting::Quarantine, Setting::Defaults] {
         let args = args.clone();
         runner.add(format!("a day with {setting}"), async move || {
