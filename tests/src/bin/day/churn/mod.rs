@@ -107,6 +107,7 @@ async fn upload_certificates(
 async fn brief_host(platform: &Platform, tenant: &str, random: &mut Rng) -> Result<(), TestError> {
     let host = Host::new(tenant, &host_name(random), None, &platform.authority)?;
     platform.put_valid(&host).await?;
+    let _shared = platform.rejected_routes.read().await;
     platform.delete(&host).await
 }
 
@@ -118,13 +119,17 @@ async fn careless_host(
     random: &mut Rng,
 ) -> Result<(), TestError> {
     let authority = &platform.authority;
+    let _exclusive = match mistake {
+        Mistake::LargeRegex => Some(platform.rejected_routes.write().await),
+        _ => None,
+    };
     let first = Host::new(tenant, &host_name(random), Some(mistake), authority)?;
     make_mistake(platform, &first, None).await?;
 
     let mut host = if random.bool() {
         first.edited(mistake.edit(), None, authority)?
     } else {
-        platform.delete(&first).await?;
+        delete_careless_host(platform, &first, mistake).await?;
         Host::new(tenant, &host_name(random), None, authority)?
     };
     platform.put_valid(&host).await?;
@@ -137,7 +142,20 @@ async fn careless_host(
         host = invalid.edited(mistake.edit(), None, authority)?;
         platform.put_valid(&host).await?;
     }
-    platform.delete(&host).await
+    delete_careless_host(platform, &host, mistake).await
+}
+
+async fn delete_careless_host(
+    platform: &Platform,
+    host: &Host,
+    mistake: Mistake,
+) -> Result<(), TestError> {
+    let _shared = match mistake {
+        // This host already holds the lock.
+        Mistake::LargeRegex => None,
+        _ => Some(platform.rejected_routes.read().await),
+    };
+    platform.delete(host).await
 }
 
 async fn make_mistake(

@@ -35,6 +35,9 @@ pub(super) struct Platform {
     /// Each change holds this lock until its verdict, and one that Envoy will reject holds it exclusively. A NACK applies to
     /// a whole response, so the manual states a limit for valid resources that share one.
     pub(super) in_flight: RwLock<()>,
+    /// A host whose routes Envoy will reject holds this lock exclusively, and each other deletion shares it. The manual states that
+    /// a deleted host is `Withheld` while a node NACKs any route configuration.
+    pub(super) rejected_routes: RwLock<()>,
     /// The settings of the clients.
     client: Server,
     /// The endpoint of all clusters. It returns the version that the route adds to the request.
@@ -95,6 +98,7 @@ impl Platform {
             proxies: proxies.into(),
             owners,
             in_flight: RwLock::default(),
+            rejected_routes: RwLock::default(),
             client,
             pod,
             last_change: Instant::now().into(),
