@@ -34,6 +34,8 @@ struct Suspect {
     alone: bool,
     /// Whether it changed since it was sent.
     changed: bool,
+    /// Whether it only waits for the search of others, and was in no NACKed response.
+    is_bystander: bool,
 }
 
 impl Suspect {
@@ -42,6 +44,7 @@ impl Suspect {
         place: Place::Nacked,
         alone: true,
         changed: false,
+        is_bystander: false,
     };
 }
 
@@ -92,6 +95,11 @@ impl Suspects {
     /// The client NACKed a response with `all` names. `rest` are those that no later response holds. If the type's own function
     /// has named the invalid ones, there is no search, and the others are re-sent together.
     pub(crate) fn isolate(&mut self, rest: &ResponseNames, all: usize, text: &NackText<'_>) {
+        for name in rest.names() {
+            if let Some(suspect) = self.suspects.get_mut(name) {
+                suspect.is_bystander = false;
+            }
+        }
         if !text.is_from_reader() {
             return self.nacked(rest, all);
         }
@@ -151,11 +159,36 @@ impl Suspects {
                 place: Place::Queued,
                 alone: false,
                 changed,
+                is_bystander: false,
             });
             suspect.place = Place::Queued;
             suspect.changed |= changed;
         }
         self.groups.push_back(names);
+    }
+
+    /// Sends these names in a response of their own, because a NACK during the search would not be about them.
+    pub(crate) fn queue_behind_search(&mut self, names: Vec<Name>, changed: bool) {
+        let bystanders = Vec::from_iter(names.iter().filter(|name| !self.has(name)).cloned());
+        self.queue(names, changed);
+        for name in bystanders {
+            if let Some(suspect) = self.suspects.get_mut(&name) {
+                suspect.is_bystander = true;
+            }
+        }
+    }
+
+    /// Whether the name is sent apart although the client has not NACKed it.
+    pub(crate) fn is_bystander(&self, name: &Name) -> bool {
+        let suspect = self.suspects.get(name);
+        suspect.is_some_and(|suspect| suspect.is_bystander)
+    }
+
+    /// Whether the search has yet to clear a NACKed resource other than this one.
+    pub(crate) fn is_searching_besides(&self, name: &Name) -> bool {
+        self.suspects.iter().any(|(other, suspect)| {
+            other != name && suspect.place != Place::Nacked && !suspect.is_bystander
+        })
     }
 
     /// The client ACKed the responses of which `is_acked` holds.

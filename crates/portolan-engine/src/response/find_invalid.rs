@@ -175,8 +175,7 @@ impl TypeState {
             let names: Vec<_> = names.collect();
             complete(&mut payload, self, set);
             if is_searching || self.is_lacking(&payload) {
-                // A NACK would not be about these resources.
-                self.nacked.suspects.queue(names, is_change);
+                self.nacked.suspects.queue_behind_search(names, is_change);
                 return None;
             }
         }

@@ -81,7 +81,9 @@ impl EndedTurn<'_> {
         let Some(permitted) = self.permitted.set(url) else {
             return Vec::new();
         };
+        let suspects = &state.nacked.suspects;
         let mut names = state.nacked.names();
+        names.retain(|name| !suspects.is_bystander(name));
         names.extend(state.nacked.despite_acks().cloned());
 
         let mut all = Vec::new();
@@ -100,9 +102,10 @@ impl EndedTurn<'_> {
             all.push(rejected);
         }
 
-        // A search has cleared all other resources of the response.
+        // A search has cleared all other resources of the response. Those in flight are missing from the list, but not cleared yet.
         if let [only] = &mut all[..]
             && only.blame == Blame::Suspect
+            && !suspects.is_searching_besides(&only.name)
         {
             only.blame = Blame::Invalid;
         }

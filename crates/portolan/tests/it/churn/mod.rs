@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `gateway` | the translator, and a client that the test moves step by step |
 //! | `live` | a part is live only after the client has answered its new resources |
+//! | `neighbours` | the search for an invalid resource blames no valid one |
 //! | `verdict` | `wait_for_part` |
 //! | `removals` | waits and metrics beside delayed removals |
 //! | `distant_envoy`, `seeded` | random histories, judged by a model of Envoy with a round trip of 40 ms |
@@ -13,6 +14,7 @@
 mod distant_envoy;
 mod gateway;
 mod live;
+mod neighbours;
 mod removals;
 mod seeded;
 mod verdict;
