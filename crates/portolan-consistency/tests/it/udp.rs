@@ -117,6 +117,19 @@ fn a_quic_chain_needs_the_quic_socket() {
 }
 
 #[test]
+fn a_tcp_chain_must_not_have_the_quic_socket() {
+    for (field, path) in [
+        ("filter_chains", "filter_chains[0].transport_socket"),
+        (
+            "default_filter_chain",
+            "default_filter_chain.transport_socket",
+        ),
+    ] {
+        assert_paths(&format!("{TCP} {field} {{ {} }}", quic_socket()), &[path]);
+    }
+}
+
+#[test]
 fn a_quic_chain_ends_with_a_connection_manager() {
     for filters in ["", TCP_PROXY] {
         let listener = quic_with(&quic_socket(), filters);

@@ -88,7 +88,10 @@ pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
         reporter.envoy(ENABLE_MPTCP.0, "needs a TCP listener", "remove it");
     }
     match transport {
-        Transport::Tcp => codecs(listener, transport, reporter),
+        Transport::Tcp => {
+            tcp(listener, reporter);
+            codecs(listener, transport, reporter);
+        }
         Transport::PlainUdp => plain_udp(listener, reporter),
         Transport::Quic => {
             quic(listener, reporter);
@@ -148,6 +151,21 @@ fn filter_type(
         transport.text()
     );
     reporter.envoy(format!("listener_filters[{at}].{}", field.0), says, remedy);
+}
+
+/// Envoy's validation accepts the QUIC socket on TCP. A running Envoy crashes when a connection selects such a chain, because
+/// the socket's factory cannot create a TCP socket.
+fn tcp(listener: Body<'_>, reporter: &mut Reporter<'_>) {
+    for (at, chain) in chains(listener) {
+        let socket = chain.message(TRANSPORT_SOCKET);
+        if let Some((QUIC_SOCKET, _)) = socket.and_then(|socket| socket.any(CONFIG_3)) {
+            reporter.envoy(
+                format!("{}.transport_socket", chain_path(at)),
+                "must not be a QuicDownstreamTransport on a TCP listener, where it crashes Envoy",
+                "use a DownstreamTlsContext, or for HTTP/3 set the address's protocol to UDP",
+            );
+        }
+    }
 }
 
 /// `ListenerImpl::validateFilterChains`
