@@ -184,6 +184,12 @@ impl Suspects {
         suspect.is_some_and(|suspect| suspect.is_bystander)
     }
 
+    /// Whether the resource has a version that has not been sent, so that its NACK concerns an older one.
+    pub(crate) fn has_changed(&self, name: &Name) -> bool {
+        let suspect = self.suspects.get(name);
+        suspect.is_some_and(|suspect| suspect.changed)
+    }
+
     /// Whether the search has yet to clear a NACKed resource other than this one.
     pub(crate) fn is_searching_besides(&self, name: &Name) -> bool {
         self.suspects.iter().any(|(other, suspect)| {

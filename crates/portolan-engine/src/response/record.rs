@@ -97,8 +97,10 @@ impl EndedTurn<'_> {
                 blame = Blame::Suspect;
             }
             let published = self.published.lookup(url, &name).present();
+            let is_published = published.is_some_and(|newest| newest.same_content(nacked))
+                && !suspects.has_changed(&name);
             let mut rejected = RejectedResource::new(url.clone(), name, blame, message);
-            rejected.is_published = published.is_some_and(|newest| newest.same_content(nacked));
+            rejected.is_published = is_published;
             all.push(rejected);
         }
 
