@@ -28,7 +28,8 @@ pub fn file_access_log(path: impl Into<String>) -> FileAccessLog {
 /// its endpoints change.
 ///
 /// prost rejects a whole batch if one `x-request-id` is not valid UTF-8. With
-/// [`with_edge_settings`](super::EdgeExt::with_edge_settings), Envoy replaces that header in requests from external clients.
+/// [`with_edge_settings`](super::EdgeExt::with_edge_settings), Envoy replaces that header in requests from external clients,
+/// unless it rejects the request as malformed or redirects it to a normalized path.
 ///
 /// The result is a packed `HttpGrpcAccessLogConfig`, so it requires no Cargo feature. Set its other fields with a
 /// [patch](super#from-task-to-patch).

@@ -15,7 +15,7 @@ pub(crate) const METADATA: &str = "example.gateway";
 /// A request fails if no replica has authorized it within `timeout`.
 ///
 /// The replicas come from EDS, because a change to a cluster resets its calls in flight. With edge settings, Envoy
-/// replaces the client's `x-request-id`, in which invalid UTF-8 would lose a batch of access logs.
+/// replaces the `x-request-id` of a well-formed request, in which invalid UTF-8 would lose a batch of access logs.
 pub(crate) fn translate(
     model: &Model,
     timeout: Duration,
