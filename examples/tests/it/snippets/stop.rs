@@ -3,7 +3,7 @@ use std::time::Duration;
 use portolan::prelude::*;
 use tokio::time::sleep;
 
-/// Pass `shutdown_signal()` as `signal`.
+/// As `signal`, pass `shutdown_signal()`, which waits for SIGTERM or Ctrl-C.
 async fn serve<M>(
     plane: &ControlPlane<M, String>,
     incoming: Incoming,
