@@ -43,8 +43,7 @@ pub struct RejectedResource {
     /// Whether this resource has caused the NACK.
     #[doc(hidden)]
     pub blame: Blame,
-    /// Whether the publication has the NACKed version. Otherwise a transition delays its replacement or removal, or the
-    /// replacement has yet to be sent.
+    /// Whether the publication has the NACKed version. Otherwise a transition delays its replacement or removal.
     #[doc(hidden)]
     pub is_published: bool,
     /// Whether this is a secret that only earlier listeners use, whose connections drain.

@@ -83,7 +83,8 @@ impl EndedTurn<'_> {
         };
         let suspects = &state.nacked.suspects;
         let mut names = state.nacked.names();
-        names.retain(|name| !suspects.is_bystander(name));
+        // The client has not seen these queued versions, so they are unanswered like those in flight.
+        names.retain(|name| !suspects.is_bystander(name) && !suspects.has_changed(name));
         names.extend(state.nacked.despite_acks().cloned());
 
         let mut all = Vec::new();
@@ -97,10 +98,8 @@ impl EndedTurn<'_> {
                 blame = Blame::Suspect;
             }
             let published = self.published.lookup(url, &name).present();
-            let is_published = published.is_some_and(|newest| newest.same_content(nacked))
-                && !suspects.has_changed(&name);
             let mut rejected = RejectedResource::new(url.clone(), name, blame, message);
-            rejected.is_published = is_published;
+            rejected.is_published = published.is_some_and(|newest| newest.same_content(nacked));
             all.push(rejected);
         }
 
