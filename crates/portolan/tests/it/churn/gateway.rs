@@ -73,7 +73,7 @@ fn host(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<FilterC
     Ok(chain)
 }
 
-fn group(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+pub(super) fn group(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let names = model.keys(HOSTS, "");
     let chains = names.filter_map(|name| model.include_last_good(HOST, name).ok());
     out.add(&build::listener("https", address(), chains))?;

@@ -129,3 +129,34 @@ async fn the_metrics_count_a_stream_with_only_delayed_removals_as_settled() {
     ack_all(&mut client).await;
     assert_eq!(value("portolan_unsettled_streams"), 0.0);
 }
+
+/// With a second source, a stream numbers its snapshots itself.
+#[cfg(feature = "metrics")]
+#[tokio::test(start_paused = true)]
+async fn with_a_second_source_a_change_is_measured_until_its_own_ack() {
+    use portolan::cache::LinearCache;
+    use portolan::core::well_known::RUNTIME;
+    use portolan::tracked::Tracked;
+
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let (layers, reader) = LinearCache::new(RUNTIME).split();
+    layers.replace_all([]).map(drop).unwrap();
+    let plane = ControlPlane::builder(NodeCluster::default(), Tracked::new(super::gateway::group))
+        .with_source([RUNTIME], reader)
+        .start();
+    plane.publisher().serve_group(&"edge".to_owned());
+    for revision in 0..10 {
+        for host in HOSTS {
+            put(&plane, host, revision).await;
+        }
+    }
+    let mut client = envoy(&plane, &HOSTS).await;
+    sleep(Duration::from_secs(30)).await;
+    delete(&plane, "shop").await;
+    ack_all(&mut client).await;
+
+    let text = recorder.handle().render();
+    let series = "portolan_change_to_settled_seconds_count{outcome=\"accepted\"} 1\n";
+    assert!(text.contains(series), "{text}");
+}
