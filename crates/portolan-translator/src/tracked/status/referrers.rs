@@ -6,10 +6,10 @@
 //! That adds no dependency on other tenants: a transition that delays a listener also delays all new resources below it.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, BinaryHeap};
 
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_core::{Generation, References, Snapshot};
+use portolan_core::{References, Snapshot};
 
 use super::part_state::StateInGroup;
 use crate::delivery_tracker::Referrer;
@@ -45,20 +45,20 @@ impl<'a> Referrers<'a> {
         self.found.get_or_init(|| {
             let mut found = Vec::new();
             for part in self.parts {
-                if let Some(since) = part.keys_since {
-                    self.search(part, since, &mut found);
-                }
+                self.search(part, &mut found);
             }
             found
         })
     }
 
     /// Follows the references to the resources of a part backwards, up to the clusters and listeners.
-    fn search(&self, part: &StateInGroup, since: Generation, found: &mut Vec<Referrer>) {
+    fn search(&self, part: &StateInGroup, found: &mut Vec<Referrer>) {
         // The status checks the part's own resources anyway, so they need no entry.
         let mut visited = BTreeSet::from_iter(part.run.resources.iter().map(key_of));
-        let mut ahead = VecDeque::from_iter(visited.iter().cloned());
-        while let Some(target) = ahead.pop_front() {
+        let with_age = |key: &Key| Some((part.key_ages.of(key)?, key.clone()));
+        // The newest name comes first, so that a referrer of several names gets its age.
+        let mut ahead = BinaryHeap::from_iter(visited.iter().filter_map(with_age));
+        while let Some((since, target)) = ahead.pop() {
             let (url, name) = &target;
             // Envoy receives these types without a reference. For gRPC, the session reports the names that it expects.
             if *url == CLUSTER || *url == LISTENER {
@@ -69,7 +69,7 @@ impl<'a> Referrers<'a> {
             for pattern in [name.as_str(), "*"].into_iter().chain(prefix) {
                 for key in self.users_of(&target, pattern) {
                     if visited.insert(key.clone()) {
-                        ahead.push_back(key.clone());
+                        ahead.push((since, key.clone()));
                         found.push(Referrer { key, since });
                     }
                 }

@@ -46,6 +46,62 @@ async fn a_new_secret_is_pending_while_the_listener_that_names_it_is_in_flight()
     assert_eq!(plane.part_status(BACKEND, "new").state(), Live);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_part_that_gains_or_loses_a_name_does_not_wait_for_the_referrers_of_its_others() {
+    const ASSIGNMENTS: Table<u16> = Table::new("assignments");
+    const CLUSTERS: Table<()> = Table::new("clusters");
+    const NAMESPACE: Part = Part::new("namespace", |_, model, out| {
+        for (name, port) in model.entries(ASSIGNMENTS, "") {
+            let endpoint = std::net::SocketAddr::new(address().ip(), *port);
+            out.add(&build::assignment(name, [endpoint]))?;
+        }
+        Ok(())
+    });
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        model.include(NAMESPACE, "");
+        for name in model.keys(CLUSTERS, "") {
+            out.add(&build::eds_cluster(name))?;
+        }
+        Ok(())
+    });
+    let plane = ControlPlane::builder(NodeCluster::default(), translator).start();
+    let with_one_service = |model: &mut Tables| {
+        model.insert(CLUSTERS, "web", ());
+        model.insert(ASSIGNMENTS, "web", 1);
+    };
+    plane.edit(with_one_service).await.unwrap();
+    let mut client: Delta = open(&plane, "envoy").await;
+    client.subscribe(&CLUSTER, &[]);
+    client.subscribe(&ENDPOINT, &["web"]);
+    ack_all(&mut client).await;
+    let slow = plane.edit(|model| model.insert(CLUSTERS, "slow", ()));
+    slow.await.unwrap();
+    let _warming = next_of(&mut client, &CLUSTER).await;
+
+    for (port, has_spare) in [(2, true), (3, false)] {
+        let edit = plane.edit(|model| {
+            model.insert(ASSIGNMENTS, "web", port);
+            if has_spare {
+                model.insert(ASSIGNMENTS, "spare", port);
+            } else {
+                model.remove(ASSIGNMENTS, "spare");
+            }
+        });
+        edit.await.unwrap();
+        ack_all(&mut client).await;
+        assert_eq!(plane.part_status(NAMESPACE, "").state(), Live, "{port}");
+    }
+
+    // A new name still waits for the cluster that makes Envoy request it.
+    let new_service = |model: &mut Tables| {
+        model.insert(CLUSTERS, "new", ());
+        model.insert(ASSIGNMENTS, "new", 1);
+    };
+    plane.edit(new_service).await.unwrap();
+    sleep(MOMENT).await;
+    assert_eq!(plane.part_status(NAMESPACE, "").state(), Pending);
+}
+
 /// The port of each listener. It has a route configuration of its name, with VHDS.
 const LISTENERS: Table<u16> = Table::new("listeners");
 /// The route configuration of each discovered host.
