@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portolan_core::{Node, Snapshot};
 use portolan_steering::EventKind::Quarantined;
-use portolan_steering::{MemoryStore, Steering, SteeringBuilder};
+use portolan_steering::{Steering, SteeringBuilder};
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, Setup, fixture};
 
 use crate::bed::{Envoy, Replica, fleet, model, run, with};
@@ -42,20 +42,6 @@ async fn an_old_process_does_not_outvote_the_nack_of_its_node() {
     assert_eq!(replica.events(), [Quarantined]);
     assert!(has_quarantine(&replica));
     assert!(fleet[0].client.listeners().contains_key("good"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_old_process_on_another_replica_does_not_outvote_the_nack_of_its_node() {
-    let store = MemoryStore::default();
-    let (first, mut fleet) = fleet(with_quorum_of_one().with_decisions(store.clone()), 1).await;
-    let second = Replica::start(with_quorum_of_one().with_decisions(store));
-    second.publish(&model("a"));
-    fleet.push(acking_all(&second, "n0"));
-    run(&mut fleet, 1).await;
-    first.publish(&with_bad_listener());
-    second.publish(&with_bad_listener());
-    run(&mut fleet, 30).await;
-    assert!(has_quarantine(&first));
 }
 
 #[tokio::test(start_paused = true)]

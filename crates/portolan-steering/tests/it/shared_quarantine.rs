@@ -98,3 +98,19 @@ async fn a_new_group_leaves_out_the_part_whose_last_version_the_others_keep() {
     assert!(quarantined(&mesh).is_empty());
     assert!(!mesh.steering(0).try_release_quarantine("g0").await.unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_repaired_node_keeps_its_listener_when_other_groups_complete_the_quorum() {
+    let mut mesh = Mesh::start(quarantining, 2).await;
+    mesh.publish(|group| with(&own(group, 1), [fixture::listener("x", "r").bad()]));
+    mesh.run(10).await;
+    for node in 0..2 {
+        mesh.nodes[node].envoy.client.reject_when(|_| false);
+        mesh.reconnect(node, node);
+    }
+    mesh.run(10).await;
+    mesh.add("late", 0);
+    mesh.run(20).await;
+    assert_eq!(quarantined(&mesh), [2]);
+    assert!(mesh.nodes[0].envoy.client.listeners().contains_key("x"));
+}

@@ -98,7 +98,7 @@ fn may_use_older(stream: &Stream, piece: &StoredPiece, config: &Snapshot) -> boo
 pub(crate) fn count_acks(state: &mut GroupState) {
     let mut changes = Vec::new();
     for suspect in &state.decisions().quarantine.0 {
-        for (client, voters) in acking_voters(&state.streams, suspect) {
+        for (client, voters) in acking_voters(&state.streams, &suspect.finding) {
             if suspect.lacks_acks(client, voters.len()) {
                 let finding = suspect.finding.clone();
                 let client = client.to_owned();
@@ -111,12 +111,12 @@ pub(crate) fn count_acks(state: &mut GroupState) {
     }
 }
 
-/// The voters that subscribe to the piece of a suspect and ACK this version of it, by client version.
+/// The voters that subscribe to the piece of a finding and ACK this version of it, by client version.
 fn acking_voters<'a>(
     streams: &'a Streams,
-    suspect: &Suspect,
+    finding: &Finding,
 ) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let piece = &suspect.finding.piece;
+    let piece = &finding.piece;
     let url = piece.url();
     // The version of a piece is expensive, and most streams have the same set.
     let mut version_in_set = HashMap::new();
@@ -131,7 +131,7 @@ fn acking_voters<'a>(
             let version = version_in_set
                 .entry(set_of(&answer.permitted, &url).id())
                 .or_insert_with(|| piece.version(&answer.permitted));
-            if *version == Some(suspect.finding.version) {
+            if *version == Some(finding.version) {
                 acked_resource = piece.resource(&answer.permitted);
                 acking.push(stream);
                 continue;
@@ -143,7 +143,7 @@ fn acking_voters<'a>(
         && let Some(listener) = acked_resource
     {
         others.retain(|stream| stream.subscriptions.includes(listener));
-        remove_old_processes(&mut acking, &others, suspect);
+        remove_old_processes(&mut acking, &others);
     }
     let mut voters = BTreeMap::<_, BTreeSet<_>>::new();
     for stream in acking {
@@ -158,17 +158,12 @@ fn acking_voters<'a>(
 ///
 /// A node counts only if all its streams ACK. Excluding the nodes that NACK would not suffice: the new process has no NACK before
 /// its answer, between two probes, and once the listener is withheld from it. A recorded ACK is never taken back.
-fn remove_old_processes(acking: &mut Vec<&Stream>, others: &[&Stream], suspect: &Suspect) {
+fn remove_old_processes(acking: &mut Vec<&Stream>, others: &[&Stream]) {
     let mut undecided = HashSet::new();
     for stream in others {
         undecided.insert((&stream.node, &stream.client));
     }
-    acking.retain(|stream| {
-        // The new process can be on another replica. The vote of a voter with several nodes proves nothing about this node.
-        let has_voted = stream.voter == stream.node
-            && suspect.voters.get(&stream.voter) == Some(&stream.client);
-        !has_voted && !undecided.contains(&(&stream.node, &stream.client))
-    });
+    acking.retain(|stream| !undecided.contains(&(&stream.node, &stream.client)));
 }
 
 /// Starts and ends the quarantines whose quorum includes the nodes of other groups.
