@@ -239,11 +239,17 @@ impl Pieces<'_> {
         if !self.rules.adds_placeholders {
             return (mixed, Vec::new());
         }
+        let continued = continued_names(sides, waits);
         let mut closed = BTreeSet::new();
         for (mut claim, owners) in sides[NEW].iter() {
             let has_other_owner =
                 sides[OLD].owners(&claim).is_some() || mixed.owners(&claim).is_some();
             if has_other_owner {
+                continue;
+            }
+            // The placeholder for a new entry in a chain's list would take clients from a wider entry of its old version.
+            let continues_name = |owner| continued.contains(&(owner, claim.name.clone()));
+            if owners.iter().any(continues_name) {
                 continue;
             }
             // Envoy would NACK a discovered virtual host that arrives before its placeholder has left (`RouteMatcher::RouteMatcher`
@@ -268,6 +274,23 @@ impl Pieces<'_> {
         }
         (mixed, Vec::from_iter(closed))
     }
+}
+
+/// The waiting members, each with the names for which it makes the same claim in both versions.
+fn continued_names<'a>(
+    sides: &'a [Claims; 2],
+    waits: &dyn Fn(&Piece) -> bool,
+) -> BTreeSet<(&'a Piece, Vec<u8>)> {
+    let mut continued = BTreeSet::new();
+    for (claim, owners) in sides[NEW].iter() {
+        for owner in owners.iter().filter(|owner| waits(owner)) {
+            let former_owners = sides[OLD].owners(&claim);
+            if former_owners.is_some_and(|former| former.contains(owner)) {
+                continued.insert((owner, claim.name.clone()));
+            }
+        }
+    }
+    continued
 }
 
 impl Mixture<'_> {

@@ -51,13 +51,15 @@ impl Plane {
         self.0.publisher().flush().await.unwrap();
     }
 
-    /// The published chains, without placeholders.
-    fn chains(&self) -> Vec<String> {
+    fn listener(&self) -> Listener {
         let snapshot = self.0.snapshots().get(&"edge".to_owned()).unwrap();
         let listener = snapshot.lookup(&well_known::LISTENER, "ingress").present();
-        let mut chains = Listener::decode(listener.unwrap().body())
-            .unwrap()
-            .filter_chains;
+        Listener::decode(listener.unwrap().body()).unwrap()
+    }
+
+    /// The published chains, without placeholders.
+    fn chains(&self) -> Vec<String> {
+        let mut chains = self.listener().filter_chains;
         chains.retain(|chain| !chain.filters.is_empty());
         chains.into_iter().map(|chain| chain.name).collect()
     }
@@ -144,4 +146,23 @@ async fn the_status_of_a_chain_with_too_many_combinations_does_not_name_the_owne
     let status = plane.0.part_status(TENANT, "recent");
     assert_eq!(status.state(), PartState::Failed, "{status}");
     assert!(!status.to_string().contains("owner"), "{status}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_held_chain_that_extends_its_ranges_keeps_all_its_clients() {
+    let own = ("10.0.0.0", 8);
+    let foreign = ("192.0.2.0", 24);
+    let edits = ranges(&[own, ("10.0.0.3", 32), foreign]);
+    for (at, edit) in edits.iter().enumerate() {
+        let plane = Plane::new();
+        plane.add("owner", &ranges(&[foreign])[at]).await;
+        plane.add("held", &ranges(&[own])[at]).await;
+        let before = plane.listener();
+        plane.add("held", edit).await;
+        assert_eq!(
+            plane.0.part_status(TENANT, "held").state(),
+            PartState::Failed
+        );
+        assert_eq!(plane.listener(), before, "{edit:?}");
+    }
 }
