@@ -89,7 +89,7 @@ impl Pieces<'_> {
         if sides[OLD] == sides[NEW] {
             return Some(conflicts);
         }
-        let (mut mixed, closed) = self.mixed_claims(&sides, &waits);
+        let (mut mixed, closed) = self.mixed_claims(&sides, &waits)?;
         // A matcher selects chains by their names, QUIC has no chain without filters, and a listener needs a chain.
         let is_special = |field| self.has_rest_field(resource, field);
         let is_empty = resource.type_url == LISTENER && mixed.is_empty();
@@ -180,7 +180,9 @@ impl Pieces<'_> {
     /// The claims of a resource that need a placeholder, because another member would get their requests.
     pub(super) fn to_close(&self, resource: &Piece, waits: &dyn Fn(&Piece) -> bool) -> Vec<Claim> {
         let sides = [OLD, NEW].map(|side| self.claims(side, resource));
-        let (mixed, mut closed) = self.mixed_claims(&sides, waits);
+        let Some((mixed, mut closed)) = self.mixed_claims(&sides, waits) else {
+            return Vec::new();
+        };
         let has_wildcard = mixed.iter().any(|(claim, _)| claim.name.contains(&b'*'));
         closed.retain(|claim| {
             let may_reach_other_destination = mixed.has_other_destination(&claim.destination);
@@ -220,11 +222,14 @@ impl Pieces<'_> {
     }
 
     /// The claims of the mixture, and the new claims that only waiting members make.
+    ///
+    /// `None` if a waiting chain extends a list of ranges, ports or protocols. A placeholder for the new entry could take clients
+    /// from a wider entry of the old version, and without one they could reach another chain.
     fn mixed_claims(
         &self,
         sides: &[Claims; 2],
         waits: &dyn Fn(&Piece) -> bool,
-    ) -> (Claims, Vec<Claim>) {
+    ) -> Option<(Claims, Vec<Claim>)> {
         let mut mixed = Claims::default();
         for side in [OLD, NEW] {
             for (claim, owners) in sides[side].iter() {
@@ -237,7 +242,7 @@ impl Pieces<'_> {
             }
         }
         if !self.rules.adds_placeholders {
-            return (mixed, Vec::new());
+            return Some((mixed, Vec::new()));
         }
         let continued = continued_names(sides, waits);
         let mut closed = BTreeSet::new();
@@ -245,11 +250,6 @@ impl Pieces<'_> {
             let has_other_owner =
                 sides[OLD].owners(&claim).is_some() || mixed.owners(&claim).is_some();
             if has_other_owner {
-                continue;
-            }
-            // The placeholder for a new entry in a chain's list would take clients from a wider entry of its old version.
-            let continues_name = |owner| continued.contains(&(owner, claim.name.clone()));
-            if owners.iter().any(continues_name) {
                 continue;
             }
             // Envoy would NACK a discovered virtual host that arrives before its placeholder has left (`RouteMatcher::RouteMatcher`
@@ -269,10 +269,14 @@ impl Pieces<'_> {
                 || mixed.has_destination(&claim.destination);
             let covers_destination = claim.name == b"*" && claim.detail.is_empty();
             if shares_destination || covers_destination {
+                let extends_list = |owner| continued.contains(&(owner, claim.name.clone()));
+                if owners.iter().any(extends_list) {
+                    return None;
+                }
                 closed.insert(claim);
             }
         }
-        (mixed, Vec::from_iter(closed))
+        Some((mixed, Vec::from_iter(closed)))
     }
 }
 

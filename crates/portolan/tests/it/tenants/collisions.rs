@@ -164,5 +164,9 @@ async fn a_held_chain_that_extends_its_ranges_keeps_all_its_clients() {
             PartState::Failed
         );
         assert_eq!(plane.listener(), before, "{edit:?}");
+
+        // Its placeholder would take these clients too.
+        plane.add("new", &ranges(&[("10.0.0.2", 31)])[at]).await;
+        assert_eq!(plane.listener(), before, "{edit:?}");
     }
 }
