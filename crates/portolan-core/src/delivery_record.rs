@@ -46,6 +46,10 @@ pub struct RejectedResource {
     /// Whether the publication has the NACKed version. Otherwise a transition delays its replacement or removal.
     #[doc(hidden)]
     pub is_published: bool,
+    /// Whether the client has yet to receive this version, which is queued behind the search for an invalid resource. The record
+    /// must list it, because it shows a wait that the responses in flight lack a change.
+    #[doc(hidden)]
+    pub is_unsent: bool,
     /// Whether this is a secret that only earlier listeners use, whose connections drain.
     #[doc(hidden)]
     pub is_draining: bool,
@@ -62,6 +66,7 @@ impl RejectedResource {
             message,
             blame,
             is_published: true,
+            is_unsent: false,
             is_draining: false,
         }
     }

@@ -178,16 +178,10 @@ impl Suspects {
         }
     }
 
-    /// Whether the name is sent apart although the client has not NACKed it.
-    pub(crate) fn is_bystander(&self, name: &Name) -> bool {
+    /// Whether the queued version of a resource has been in no NACKed response.
+    pub(crate) fn is_unsent(&self, name: &Name) -> bool {
         let suspect = self.suspects.get(name);
-        suspect.is_some_and(|suspect| suspect.is_bystander)
-    }
-
-    /// Whether the resource has a version that has not been sent, so that its NACK concerns an older one.
-    pub(crate) fn has_changed(&self, name: &Name) -> bool {
-        let suspect = self.suspects.get(name);
-        suspect.is_some_and(|suspect| suspect.changed)
+        suspect.is_some_and(|suspect| suspect.changed || suspect.is_bystander)
     }
 
     /// Whether the search has yet to clear a NACKed resource other than this one.

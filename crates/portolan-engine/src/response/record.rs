@@ -83,8 +83,6 @@ impl EndedTurn<'_> {
         };
         let suspects = &state.nacked.suspects;
         let mut names = state.nacked.names();
-        // The client has not seen these queued versions, so they are unanswered like those in flight.
-        names.retain(|name| !suspects.is_bystander(name) && !suspects.has_changed(name));
         names.extend(state.nacked.despite_acks().cloned());
 
         let mut all = Vec::new();
@@ -98,13 +96,16 @@ impl EndedTurn<'_> {
                 blame = Blame::Suspect;
             }
             let published = self.published.lookup(url, &name).present();
+            let is_unsent = suspects.is_unsent(&name);
             let mut rejected = RejectedResource::new(url.clone(), name, blame, message);
             rejected.is_published = published.is_some_and(|newest| newest.same_content(nacked));
+            rejected.is_unsent = is_unsent;
             all.push(rejected);
         }
 
         // A search has cleared all other resources of the response. Those in flight are missing from the list, but not cleared yet.
-        if let [only] = &mut all[..]
+        let mut nacked = all.iter_mut().filter(|rejected| !rejected.is_unsent);
+        if let (Some(only), None) = (nacked.next(), nacked.next())
             && only.blame == Blame::Suspect
             && !suspects.is_searching_besides(&only.name)
         {
