@@ -8,7 +8,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, BinaryHeap};
 
-use portolan_core::well_known::{CLUSTER, LISTENER};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{References, Snapshot};
 
 use super::part_state::StateInGroup;
@@ -70,7 +70,12 @@ impl<'a> Referrers<'a> {
                 for key in self.users_of(&target, pattern) {
                     if visited.insert(key.clone()) {
                         ahead.push((since, key.clone()));
-                        found.push(Referrer { key, since });
+                        let assignment = (*url == ENDPOINT).then(|| name.clone());
+                        found.push(Referrer {
+                            key,
+                            since,
+                            assignment,
+                        });
                     }
                 }
             }

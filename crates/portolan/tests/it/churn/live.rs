@@ -100,6 +100,19 @@ async fn a_part_that_gains_or_loses_a_name_does_not_wait_for_the_referrers_of_it
     plane.edit(new_service).await.unwrap();
     sleep(MOMENT).await;
     assert_eq!(plane.part_status(NAMESPACE, "").state(), Pending);
+
+    // Envoy requests it without answering the clusters.
+    client.subscribe(&ENDPOINT, &["new"]);
+    let reply = loop {
+        let response = client.next().await.unwrap();
+        if response.type_url == ENDPOINT.as_str() {
+            break response;
+        }
+    };
+    assert_eq!(plane.part_status(NAMESPACE, "").state(), Pending);
+    client.ack(&reply);
+    sleep(MOMENT).await;
+    assert_eq!(plane.part_status(NAMESPACE, "").state(), Live);
 }
 
 /// The port of each listener. It has a route configuration of its name, with VHDS.
