@@ -64,18 +64,17 @@ impl<'a> Referrers<'a> {
             if *url == CLUSTER || *url == LISTENER {
                 continue;
             }
+            // Envoy answers no cluster while one warms, so a new assignment would wait for another tenant's slow cluster.
+            if *url == ENDPOINT {
+                continue;
+            }
             // A route configuration refers to its discovered virtual hosts by their prefix, and a listener to its scopes by `*`.
             let prefix = name.rfind('/').map(|slash| &name[..=slash]);
             for pattern in [name.as_str(), "*"].into_iter().chain(prefix) {
                 for key in self.users_of(&target, pattern) {
                     if visited.insert(key.clone()) {
                         ahead.push((since, key.clone()));
-                        let assignment = (*url == ENDPOINT).then(|| name.clone());
-                        found.push(Referrer {
-                            key,
-                            since,
-                            assignment,
-                        });
+                        found.push(Referrer { key, since });
                     }
                 }
             }

@@ -47,72 +47,58 @@ async fn a_new_secret_is_pending_while_the_listener_that_names_it_is_in_flight()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_part_that_gains_or_loses_a_name_does_not_wait_for_the_referrers_of_its_others() {
-    const ASSIGNMENTS: Table<u16> = Table::new("assignments");
+async fn a_part_that_gains_or_loses_a_name_does_not_wait_for_a_warming_cluster() {
+    const SECRETS: Table<u16> = Table::new("secrets");
     const CLUSTERS: Table<()> = Table::new("clusters");
     const NAMESPACE: Part = Part::new("namespace", |_, model, out| {
-        for (name, port) in model.entries(ASSIGNMENTS, "") {
-            let endpoint = std::net::SocketAddr::new(address().ip(), *port);
-            out.add(&build::assignment(name, [endpoint]))?;
+        for (name, revision) in model.entries(SECRETS, "") {
+            out.add(&build::watched_tls_certificate(
+                name,
+                format!("/{revision}"),
+            ))?;
+        }
+        for name in model.keys(CLUSTERS, "") {
+            out.add(&build::assignment(name, [address()]))?;
         }
         Ok(())
     });
     let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
         model.include(NAMESPACE, "");
         for name in model.keys(CLUSTERS, "") {
-            out.add(&build::eds_cluster(name))?;
+            let tls = build::upstream_tls(name, "web");
+            out.add(&build::eds_cluster(name).with_tls(&tls))?;
         }
         Ok(())
     });
     let plane = ControlPlane::builder(NodeCluster::default(), translator).start();
     let with_one_service = |model: &mut Tables| {
         model.insert(CLUSTERS, "web", ());
-        model.insert(ASSIGNMENTS, "web", 1);
+        model.insert(SECRETS, "web", 1);
     };
     plane.edit(with_one_service).await.unwrap();
     let mut client: Delta = open(&plane, "envoy").await;
     client.subscribe(&CLUSTER, &[]);
     client.subscribe(&ENDPOINT, &["web"]);
+    client.subscribe(&SECRET, &["web"]);
     ack_all(&mut client).await;
     let slow = plane.edit(|model| model.insert(CLUSTERS, "slow", ()));
     slow.await.unwrap();
     let _warming = next_of(&mut client, &CLUSTER).await;
+    client.subscribe(&ENDPOINT, &["slow"]);
 
-    for (port, has_spare) in [(2, true), (3, false)] {
+    for (revision, has_spare) in [(2, true), (3, false)] {
         let edit = plane.edit(|model| {
-            model.insert(ASSIGNMENTS, "web", port);
+            model.insert(SECRETS, "web", revision);
             if has_spare {
-                model.insert(ASSIGNMENTS, "spare", port);
+                model.insert(SECRETS, "spare", revision);
             } else {
-                model.remove(ASSIGNMENTS, "spare");
+                model.remove(SECRETS, "spare");
             }
         });
         edit.await.unwrap();
         ack_all(&mut client).await;
-        assert_eq!(plane.part_status(NAMESPACE, "").state(), Live, "{port}");
+        assert_eq!(plane.part_status(NAMESPACE, "").state(), Live, "{revision}");
     }
-
-    // A new name still waits for the cluster that makes Envoy request it.
-    let new_service = |model: &mut Tables| {
-        model.insert(CLUSTERS, "new", ());
-        model.insert(ASSIGNMENTS, "new", 1);
-    };
-    plane.edit(new_service).await.unwrap();
-    sleep(MOMENT).await;
-    assert_eq!(plane.part_status(NAMESPACE, "").state(), Pending);
-
-    // Envoy requests it without answering the clusters.
-    client.subscribe(&ENDPOINT, &["new"]);
-    let reply = loop {
-        let response = client.next().await.unwrap();
-        if response.type_url == ENDPOINT.as_str() {
-            break response;
-        }
-    };
-    assert_eq!(plane.part_status(NAMESPACE, "").state(), Pending);
-    client.ack(&reply);
-    sleep(MOMENT).await;
-    assert_eq!(plane.part_status(NAMESPACE, "").state(), Live);
 }
 
 /// The port of each listener. It has a route configuration of its name, with VHDS.
