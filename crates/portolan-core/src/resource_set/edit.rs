@@ -269,7 +269,8 @@ mod tests {
         /// For each name, the old and the new set have no entry or one of two. Equal entries are the same value.
         #[test]
         fn a_replaced_set_has_exactly_the_new_resources(choices in vec((0..3usize, 0..3usize), 0..LEN)) {
-            let (mut old, mut new) = (Vec::new(), Vec::new());
+            let mut old = Vec::new();
+            let mut new = Vec::new();
             for (number, (before, after)) in choices.into_iter().enumerate() {
                 let entries = [None, Some(entry(number, 0)), Some(entry(number, 2))];
                 old.extend(entries[before].clone());

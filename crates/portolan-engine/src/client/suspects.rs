@@ -167,7 +167,7 @@ impl Suspects {
         self.groups.push_back(names);
     }
 
-    /// Sends these names in a response of their own, because a NACK during the search would not be about them.
+    /// Sends these names in a separate response, because a NACK during the search would not concern them.
     pub(crate) fn queue_behind_search(&mut self, names: Vec<Name>, changed: bool) {
         let bystanders = Vec::from_iter(names.iter().filter(|name| !self.has(name)).cloned());
         self.queue(names, changed);

@@ -182,7 +182,7 @@ fn text_field(number: u32, value: &[u8]) -> Vec<u8> {
     field
 }
 
-/// `addFilterChainForSourceIPs` stores a chain without source ports under 0, which is also the default source type. So 0 has no field.
+/// `addFilterChainForSourceIPs` stores a chain without source ports under 0, which is also the default source type, so 0 has no field.
 fn number_field(number: u32, value: u64) -> Vec<u8> {
     let mut field = Vec::new();
     if value != 0 {
