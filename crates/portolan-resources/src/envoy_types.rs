@@ -1,4 +1,4 @@
-//! Messages of the crate `envoy-types` as resources, for each supported version of that crate.
+//! Messages of the `envoy-types` crate as resources, for each supported version of that crate.
 
 use portolan_core::{Resource, ResourceBuilder, TypeUrl, well_known};
 use prost::Message;

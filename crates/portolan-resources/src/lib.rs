@@ -25,8 +25,8 @@
 //! ```
 //!
 //! # Messages of `envoy-types`
-//! With the feature `envoy-types`, the messages of the crate `envoy-types` 0.7 are resources too. The feature
-//! `envoy-types-0-8` does the same for version 0.8. An existing translator can add them as they are:
+//! With the `envoy-types` feature, the messages of `envoy-types` 0.7 are resources too. The `envoy-types-0-8` feature
+//! does the same for version 0.8. An existing translator can add them as they are:
 //!
 //! ```
 //! # #[cfg(feature = "envoy-types")] {

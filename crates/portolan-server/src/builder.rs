@@ -75,7 +75,7 @@ impl XdsServerBuilder {
     /// Sets how the server reads the [`Peer`] from the extensions of a call. Default: from tonic's transport, which
     /// has the address and the client certificate.
     ///
-    /// Use it for a transport of your own, for the listener of another tonic version, or to derive another identity from the
+    /// Use it for a custom transport, for the listener of another tonic version, or to derive another identity from the
     /// certificate. If the function panics, the server denies the call.
     pub fn with_peer(
         mut self,

@@ -2,8 +2,8 @@
 //!
 //! Suppose a listener changes from the route configuration `old` to `new`, and the publication removes `old`. The connections of the
 //! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long (its connection managers share the
-//! `RdsRouteConfigSubscription`). So `old` remains permitted, with its virtual hosts and clusters, until Envoy unsubscribes or the time
-//! limit ends.
+//! `RdsRouteConfigSubscription`). `old` therefore remains permitted, with its virtual hosts and clusters, until Envoy unsubscribes or
+//! the time limit ends.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -2,8 +2,8 @@
 //!
 //! The protocol has no message for that. Suppose response 7 has the new EDS clusters `fast` and `slow`, and response 8 has the endpoints
 //! of `fast`. Envoy ACKs 7 only when no cluster is warming (`ClusterManagerImpl::updateClusterCounts`), so `slow` holds that ACK back.
-//! But Envoy ACKs 8 at once, and it has only requested these endpoints because it took `fast`. So `fast` counts as active with the ACK of
-//! 8.
+//! But Envoy ACKs 8 immediately, and it has only requested these endpoints because it accepted `fast`. The ACK of 8 therefore makes `fast`
+//! count as active.
 //!
 //! That does not work for a cluster that also waits for health checks or secrets. [`ReadyWhen`] distinguishes these kinds.
 
@@ -168,8 +168,8 @@ impl Warming {
             has_endpoints_here && cx.facts(cluster).ready_when() == ReadyWhen::ChildAcked;
         let Some(client) = cx.clusters() else {
             // An Envoy that reconnects while a cluster is warming requests the endpoints of its clusters, but no clusters
-            // (`ClusterManagerImpl::updateClusterCounts`). So this stream cannot have changed the cluster, and it is where the previous
-            // one left it.
+            // (`ClusterManagerImpl::updateClusterCounts`). This stream cannot have changed the cluster, which keeps its state from the
+            // previous one.
             return if endpoints_suffice || known.has_answered(cluster) {
                 endpoints
             } else if known.was_in_flight(cluster) {

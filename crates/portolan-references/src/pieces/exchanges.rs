@@ -260,7 +260,7 @@ impl Pieces<'_> {
             if !can_close {
                 continue;
             }
-            // A placeholder with a destination or a name of its own must close all of it. Envoy would give the rest to the default chain
+            // A placeholder that alone has its destination or name must close all of it. Envoy would give the rest to the default chain
             // (`FilterChainManagerImpl::findFilterChain`).
             if claim.name != b"*" && mixed.bucket(&claim.destination, &claim.name).is_none() {
                 claim.detail.clear();

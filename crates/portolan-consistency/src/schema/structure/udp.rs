@@ -218,8 +218,8 @@ fn quic_chain(chain: Body<'_>, at: Option<usize>, reporter: &mut Reporter<'_>) {
     }
 }
 
-/// A third party's socket can extend that of QUIC. A socket without a configuration, or with one of another kind, has an error
-/// of its own.
+/// A third party's socket can extend that of QUIC. Another rule reports a socket without a configuration, or with one of
+/// another kind.
 fn may_be_quic(socket: Body<'_>) -> bool {
     let Some((message, _)) = socket.any(CONFIG_3) else {
         return true;
