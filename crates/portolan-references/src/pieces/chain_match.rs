@@ -4,8 +4,8 @@
 //! `addFilterChainForSourcePorts` rejects the listener if a combination is taken. For example, the server names `A.example` and
 //! `*.example` with the protocols `h2` and `http/1.1` make four combinations. One of them collides with a chain for `.example` and `h2`.
 //!
-//! Each combination is a [`Claim`]. The checks of `portolan-consistency` compare the same claims, so a finding about a collision always
-//! leads to the chain that caused it.
+//! The checks of `portolan-consistency` and the blame compare the same combinations, so a finding about a collision leads to the chain
+//! that caused it. Mixtures compare whole lists instead, with one [`Claim`] for each server name.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -37,14 +37,21 @@ impl ChainMatch {
         let mut matched = Self::default();
         // A decoder merges all occurrences of a message.
         for message in protobuf::repeated(chain, CHAIN_MATCH.1) {
-            let fields = protobuf::fields(message).encoded();
-            for (number, value, encoded) in fields.map_while(Result::ok) {
-                matched.add_field(number, value, encoded);
-            }
+            matched.add_fields(message);
         }
         if matched.server_names.is_empty() {
             matched.server_names.push(server_name(b""));
         }
+        matched
+    }
+
+    /// The match that a claim stands for.
+    pub(super) fn of_claim(claim: &Claim) -> Self {
+        let mut matched = Self::default();
+        matched.server_names.push(claim.name.clone());
+        matched.add_fields(&claim.destination.port);
+        matched.add_fields(&claim.destination.ranges);
+        matched.add_fields(&claim.detail);
         matched
     }
 
@@ -76,8 +83,7 @@ impl ChainMatch {
             // The order of a list has no meaning.
             values.sort_unstable();
             if claims.len().saturating_mul(values.len()) > max {
-                values.dedup();
-                values = vec![values.concat()];
+                values = joined(values);
             }
             for shorter in std::mem::take(&mut claims) {
                 for value in &values {
@@ -86,6 +92,13 @@ impl ChainMatch {
             }
         }
         claims
+    }
+
+    fn add_fields(&mut self, message: &[u8]) {
+        let fields = protobuf::fields(message).encoded();
+        for (number, value, encoded) in fields.map_while(Result::ok) {
+            self.add_field(number, value, encoded);
+        }
     }
 
     fn add_field(&mut self, number: u32, value: Value<'_>, encoded: &[u8]) {
@@ -141,6 +154,17 @@ impl ChainMatch {
     fn push(&mut self, number: u32, field: Vec<u8>) {
         self.criteria.entry(number).or_default().push(field);
     }
+}
+
+/// Sorted values as one. A value that matches all connections stays separate, because it has no bytes.
+fn joined(mut values: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
+    values.dedup();
+    let list = values.concat();
+    values.retain(Vec::is_empty);
+    if !list.is_empty() {
+        values.push(list);
+    }
+    values
 }
 
 fn with_value(mut claim: Claim, number: u32, field: &[u8]) -> Claim {

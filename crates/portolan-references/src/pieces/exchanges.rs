@@ -52,7 +52,7 @@ impl Pieces<'_> {
             // A matcher selects chains by their names, so their claims do not count.
             return Vec::new();
         }
-        let [before, after] = [OLD, NEW].map(|side| self.claims(side, resource));
+        let [before, after] = [OLD, NEW].map(|side| self.claims(side, resource).combinations());
         let mut usurpers = BTreeMap::new();
         for (claim, owners) in after.iter() {
             if owners.len() < 2 {
@@ -97,8 +97,8 @@ impl Pieces<'_> {
             return None;
         }
         let placeholder = resource.with_member(STAND_IN);
-        for claim in &closed {
-            mixed.add(claim, &placeholder);
+        for (claim, _) in closed.iter() {
+            mixed.add(&claim, &placeholder);
         }
         let mixture = Mixture {
             mixed: &mixed,
@@ -180,11 +180,12 @@ impl Pieces<'_> {
     /// The claims of a resource that need a placeholder, because another member would get their requests.
     pub(super) fn to_close(&self, resource: &Piece, waits: &dyn Fn(&Piece) -> bool) -> Vec<Claim> {
         let sides = [OLD, NEW].map(|side| self.claims(side, resource));
-        let Some((mixed, mut closed)) = self.mixed_claims(&sides, waits) else {
+        let Some((mixed, closed)) = self.mixed_claims(&sides, waits) else {
             return Vec::new();
         };
         let has_wildcard = mixed.iter().any(|(claim, _)| claim.name.contains(&b'*'));
-        closed.retain(|claim| {
+        let mut needed = closed.with_combinations();
+        needed.retain(|(claim, _)| {
             let may_reach_other_destination = mixed.has_other_destination(&claim.destination);
             // `select` reads a wildcard as a plain name, so it misses the wildcards that overlap with this one.
             let may_reach_wildcard = has_wildcard && claim.name.contains(&b'*');
@@ -195,7 +196,7 @@ impl Pieces<'_> {
                     .bucket
                     .is_empty()
         });
-        closed
+        without_collisions(needed, &mixed)
     }
 
     /// The members of a resource that take requests from each other, or `None` if there are too many wildcards to find out.
@@ -223,13 +224,12 @@ impl Pieces<'_> {
 
     /// The claims of the mixture, and the new claims that only waiting members make.
     ///
-    /// `None` if a waiting chain extends a list of ranges, ports or protocols. A placeholder for the new entry could take clients
-    /// from a wider entry of the old version, and without one they could reach another chain.
+    /// `None` if a placeholder would [collide with a kept chain](collides_with_kept).
     fn mixed_claims(
         &self,
         sides: &[Claims; 2],
         waits: &dyn Fn(&Piece) -> bool,
-    ) -> Option<(Claims, Vec<Claim>)> {
+    ) -> Option<(Claims, Claims)> {
         let mut mixed = Claims::default();
         for side in [OLD, NEW] {
             for (claim, owners) in sides[side].iter() {
@@ -241,11 +241,10 @@ impl Pieces<'_> {
                 }
             }
         }
+        let mut closed = Claims::default();
         if !self.rules.adds_placeholders {
-            return Some((mixed, Vec::new()));
+            return Some((mixed, closed));
         }
-        let continued = continued_names(sides, waits);
-        let mut closed = BTreeSet::new();
         for (mut claim, owners) in sides[NEW].iter() {
             let has_other_owner =
                 sides[OLD].owners(&claim).is_some() || mixed.owners(&claim).is_some();
@@ -269,32 +268,52 @@ impl Pieces<'_> {
                 || mixed.has_destination(&claim.destination);
             let covers_destination = claim.name == b"*" && claim.detail.is_empty();
             if shares_destination || covers_destination {
-                let extends_list = |owner| continued.contains(&(owner, claim.name.clone()));
-                if owners.iter().any(extends_list) {
-                    return None;
+                for owner in owners {
+                    closed.add(&claim, owner);
                 }
-                closed.insert(claim);
             }
         }
-        Some((mixed, Vec::from_iter(closed)))
+        if collides_with_kept(&closed, &mixed, waits) {
+            return None;
+        }
+        Some((mixed, closed))
     }
 }
 
-/// The waiting members, each with the names for which it makes the same claim in both versions.
-fn continued_names<'a>(
-    sides: &'a [Claims; 2],
-    waits: &dyn Fn(&Piece) -> bool,
-) -> BTreeSet<(&'a Piece, Vec<u8>)> {
-    let mut continued = BTreeSet::new();
-    for (claim, owners) in sides[NEW].iter() {
-        for owner in owners.iter().filter(|owner| waits(owner)) {
-            let former_owners = sides[OLD].owners(&claim);
-            if former_owners.is_some_and(|former| former.contains(owner)) {
-                continued.insert((owner, claim.name.clone()));
-            }
+/// Whether a placeholder would share a combination with the old version of a waiting chain, as when that chain extends a list.
+///
+/// A placeholder for only the other combinations could take clients from a wider entry of that version. Without a placeholder, they
+/// could reach another chain.
+fn collides_with_kept(closed: &Claims, mixed: &Claims, waits: &dyn Fn(&Piece) -> bool) -> bool {
+    if closed.is_empty() {
+        return false;
+    }
+    let taken = mixed.combinations();
+    let is_kept = |claim: &Claim| taken.owners(claim).into_iter().flatten().any(waits);
+    closed
+        .combinations()
+        .iter()
+        .any(|(claim, _)| is_kept(&claim))
+}
+
+/// The claims for placeholders, given with their combinations. If a newcomer's list overlaps with that of another chain, its
+/// placeholders get only the free combinations.
+fn without_collisions(needed: Vec<(Claim, Vec<Claim>)>, mixed: &Claims) -> Vec<Claim> {
+    if needed.is_empty() {
+        return Vec::new();
+    }
+    let mut taken = BTreeSet::from_iter(mixed.combinations().iter().map(|(claim, _)| claim));
+    let mut claims = Vec::new();
+    for (claim, mut combinations) in needed {
+        let count = combinations.len();
+        combinations.retain(|combination| taken.insert(combination.clone()));
+        if combinations.len() == count {
+            claims.push(claim);
+        } else {
+            claims.append(&mut combinations);
         }
     }
-    continued
+    claims
 }
 
 impl Mixture<'_> {

@@ -11,6 +11,8 @@ use portolan::types::envoy::config::listener::v3::{FilterChain, FilterChainMatch
 use portolan::types::prost::Message;
 
 const MATCHES: Table<FilterChainMatch> = Table::new("matches");
+/// The tenants whose chain fails the checks, although its match is valid.
+const INVALID: Table<()> = Table::new("invalid");
 const TENANT: Part<FilterChain> = Part::new("tenant", tenant);
 
 fn tenant(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<FilterChain, BoxError> {
@@ -18,11 +20,15 @@ fn tenant(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Filter
     let criteria = model.get(MATCHES, key).ok_or("there is no such tenant")?;
     let host = build::virtual_host(key, ["*"], [build::direct_response("/", 200, "")]);
     out.add(&build::route_configuration(key, [host]))?;
-    Ok(FilterChain {
+    let mut chain = FilterChain {
         name: key.to_owned(),
         filter_chain_match: Some(criteria.clone()),
         ..build::http_filter_chain(&build::http_connection_manager(key))
-    })
+    };
+    if model.get(INVALID, key).is_some() {
+        chain.filters[0].name.clear();
+    }
+    Ok(chain)
 }
 
 /// The listener has the chains in the order of their keys.
@@ -43,10 +49,12 @@ impl Plane {
     }
 
     async fn add(&self, key: &str, criteria: &FilterChainMatch) {
-        let edit = self
-            .0
-            .edit(|model| model.insert(MATCHES, key, criteria.clone()));
-        edit.await.unwrap();
+        self.edit(|model| model.insert(MATCHES, key, criteria.clone()))
+            .await;
+    }
+
+    async fn edit(&self, edit: impl FnOnce(&mut Tables)) {
+        self.0.edit(edit).await.unwrap();
         self.0.publisher().serve_group(&"edge".to_owned());
         self.0.publisher().flush().await.unwrap();
     }
@@ -97,6 +105,12 @@ fn ranges(ranges: &[(&str, u32)]) -> [FilterChainMatch; 3] {
     matches[1].source_prefix_ranges.clone_from(&ranges);
     matches[2].direct_source_prefix_ranges = ranges;
     matches
+}
+
+fn destinations(addresses: &[&str]) -> FilterChainMatch {
+    let hosts = Vec::from_iter(addresses.iter().map(|address| (*address, 32)));
+    let [matched, ..] = ranges(&hosts);
+    matched
 }
 
 /// The match of an owner, and that of a newcomer.
@@ -169,4 +183,52 @@ async fn a_held_chain_that_extends_its_ranges_keeps_all_its_clients() {
         plane.add("new", &ranges(&[("10.0.0.2", 31)])[at]).await;
         assert_eq!(plane.listener(), before, "{edit:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_placeholder_of_a_newcomer_closes_only_its_free_ports() {
+    let plane = Plane::new();
+    plane.add("owner", &ports([1, 2])).await;
+    plane.add("others", &ports([])).await;
+    plane.add("recent", &ports([2, 3])).await;
+    let mut chains = plane.listener().filter_chains;
+    chains.retain(|chain| chain.filters.is_empty());
+    let closed = Vec::from_iter(chains.into_iter().map(|chain| chain.filter_chain_match));
+    assert_eq!(closed, [Some(ports([3]))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_keeps_its_clients_while_an_invalid_chain_takes_over_its_former_range() {
+    let wide = ("10.0.0.2", 31);
+    let own = ("10.0.0.1", 32);
+    for at in 0..3 {
+        let plane = Plane::new();
+        plane.add("valid", &ranges(&[wide])[at]).await;
+        plane.add("held", &ranges(&[own])[at]).await;
+        let before = plane.listener();
+        let exchange = |model: &mut Tables| {
+            model.insert(MATCHES, "valid", ranges(&[("10.0.0.3", 32)])[at].clone());
+            model.insert(MATCHES, "held", ranges(&[own, wide])[at].clone());
+            model.insert(INVALID, "held", ());
+        };
+        plane.edit(exchange).await;
+        let held = plane.0.part_status(TENANT, "held");
+        assert_eq!(held.state(), PartState::Failed, "{held}");
+        assert_eq!(plane.listener(), before, "{at}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_chain_with_the_destination_of_a_deleted_one_holds_no_other_new_chain() {
+    let plane = Plane::new();
+    plane.add("others", &destinations(&[])).await;
+    plane.add("deleted", &destinations(&["10.0.0.1"])).await;
+    let replace = |model: &mut Tables| {
+        model.remove(MATCHES, "deleted");
+        model.insert(MATCHES, "held", destinations(&["10.0.0.1", "10.0.0.3"]));
+        model.insert(INVALID, "held", ());
+        model.insert(MATCHES, "valid", destinations(&["10.0.0.2"]));
+    };
+    plane.edit(replace).await;
+    assert_eq!(plane.chains(), ["others", "valid"]);
 }
