@@ -8,6 +8,7 @@ use portolan_cache::SnapshotCache;
 use portolan_core::node_hash::NodeCluster;
 use portolan_core::well_known::SECRET;
 use portolan_core::{ResourceBuilder, ResourceError, SnapshotBuilder};
+use portolan_harness::Sotw;
 use portolan_resources::{TypedResource as _, build};
 use portolan_server::{Callbacks, RejectedResource, StreamInfo, XdsServer};
 use portolan_translator::{GroupWatch, PublishLoop};
@@ -182,8 +183,7 @@ impl Callbacks for Rejections {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_callback_gets_a_nacked_resource_only_while_it_is_published() {
+fn bed_with_callback() -> (Bed, Arc<Rejections>) {
     let (snapshots, reader) = SnapshotCache::new(NodeCluster::default()).split();
     let calls = Arc::new(Rejections::default());
     let builder = XdsServer::builder(Arc::new(reader));
@@ -193,10 +193,45 @@ async fn a_callback_gets_a_nacked_resource_only_while_it_is_published() {
         snapshots,
         xds,
     };
-    let publish = |key: &'static str| {
-        let secret = build::tls_certificate("cert", "chain", key);
-        bed.publish("edge", [secret.to_resource()]);
-    };
+    (bed, calls)
+}
+
+fn publish_key(bed: &Bed, key: &'static str) {
+    let secret = build::tls_certificate("cert", "chain", key);
+    bed.publish("edge", [secret.to_resource()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn edits_of_a_rejected_sotw_secret_cause_no_further_callback() {
+    let (bed, calls) = bed_with_callback();
+    publish_key(&bed, "valid");
+    let mut node = build::node("n", "edge");
+    node.user_agent_name = "envoy".to_owned();
+    let opened = Sotw::open_as(bed.xds.ads(), node, &[]).await;
+    let mut client = opened.unwrap().reading_ahead();
+    client.subscribe(&SECRET, &["cert"]);
+    client.accept().await.unwrap();
+    publish_key(&bed, "invalid");
+    let response = client.next().await.unwrap();
+    client.nack(&response, "invalid key");
+    sleep(Duration::from_millis(1)).await;
+
+    // The next edit arrives before each NACK.
+    publish_key(&bed, "first edit");
+    for key in ["second edit", "third edit"] {
+        let response = client.next().await.unwrap();
+        publish_key(&bed, key);
+        sleep(Duration::from_millis(1)).await;
+        client.nack(&response, "invalid key");
+    }
+    client.next().await.unwrap();
+    assert_eq!(*calls.0.lock().unwrap(), [["cert"]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_callback_gets_a_nacked_resource_only_while_it_is_published() {
+    let (bed, calls) = bed_with_callback();
+    let publish = |key| publish_key(&bed, key);
     publish("first");
     let mut client = proxy(&bed, "n").await;
     client.subscribe(&SECRET, &["cert"]);

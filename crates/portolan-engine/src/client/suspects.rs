@@ -184,6 +184,12 @@ impl Suspects {
         suspect.is_some_and(|suspect| suspect.changed || suspect.is_bystander)
     }
 
+    /// Whether no version of a queued resource has been in a NACKed response.
+    pub(crate) fn is_bystander(&self, name: &Name) -> bool {
+        let suspect = self.suspects.get(name);
+        suspect.is_some_and(|suspect| suspect.is_bystander)
+    }
+
     /// Whether the search has yet to clear a NACKed resource other than this one.
     pub(crate) fn is_searching_besides(&self, name: &Name) -> bool {
         self.suspects.iter().any(|(other, suspect)| {

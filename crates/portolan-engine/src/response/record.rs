@@ -104,7 +104,8 @@ impl EndedTurn<'_> {
         }
 
         // A search has cleared all other resources of the response. Those in flight are missing from the list, but not cleared yet.
-        let mut nacked = all.iter_mut().filter(|rejected| !rejected.is_unsent);
+        let was_nacked = |listed: &&mut RejectedResource| !suspects.is_bystander(&listed.name);
+        let mut nacked = all.iter_mut().filter(was_nacked);
         if let (Some(only), None) = (nacked.next(), nacked.next())
             && only.blame == Blame::Suspect
             && !suspects.is_searching_besides(&only.name)
