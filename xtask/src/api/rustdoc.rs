@@ -90,6 +90,8 @@ pub(super) fn libraries(workspace: &Workspace, features: Features) -> Result<Vec
             "--no-default-features",
         ]);
         doc.arg(Metadata::shared_target(workspace)?);
+        // This variable would add the features that other packages select.
+        doc.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
         let has_features = |package: &&&Package| !package.features.is_empty();
         for package in packages.iter().filter(has_features) {
             doc.args(["--package", &package.name]);
