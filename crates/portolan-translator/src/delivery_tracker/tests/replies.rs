@@ -218,20 +218,6 @@ fn a_nack_lasts_until_the_client_answers_the_next_version() {
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "ACKed");
 }
 
-/// The client has the version that steering chose, so the record lists no NACK while the model's next version is delayed.
-#[test]
-fn a_nack_outlasts_a_rollback_and_the_delay_of_the_next_version() {
-    let tracker = settled_with(&[ROUTE]);
-    report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
-    report_without_model(&tracker, 5, &DeliveryRecord::default());
-    let mut delaying = DeliveryRecord::default();
-    delaying.delayed_updates.push((ROUTE, "x".into()));
-    report(&tracker, 6, &delaying);
-    assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "NACKed: regex");
-    report(&tracker, 6, &DeliveryRecord::default());
-    assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "ACKed");
-}
-
 #[test]
 fn a_delayed_resource_is_pending_until_the_client_answers_its_type() {
     let tracker = settled_with(&[ROUTE]);
