@@ -1,14 +1,16 @@
 //! Gates: the command, the program of README.md and the first chapter of the guide serve a request through a real Envoy.
 
 use std::ffi::OsStr;
+use std::fs;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 
 use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
 use crate::{interop, package};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    check_copy_of_services(workspace)?;
     let mut script = workspace.command("bash");
     script
         .arg("tests/first_contact.sh")
@@ -24,6 +26,18 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         first_chapter(workspace, "built", program.as_ref())?;
     }
     Ok(String::new())
+}
+
+/// The README asks its reader to edit the quickstart's file, so the tests read a copy. Only this gate compares the two.
+fn check_copy_of_services(workspace: &Workspace) -> Result<()> {
+    const ORIGINAL: &str = "examples/services.yaml";
+    const COPY: &str = "examples/quickstart/tests/services.yaml";
+    let read = |path: &'static str| fs::read(workspace.path(path)).context(path);
+    ensure!(
+        read(ORIGINAL)? == read(COPY)?,
+        "{ORIGINAL} differs from {COPY}, which the tests read; make them equal"
+    );
+    Ok(())
 }
 
 /// Builds the chapter's program and the command as a user does. The program gets the newest dependencies.

@@ -38,7 +38,8 @@ fn start_with_demo_client(path: &Path) -> Program {
 #[test]
 fn the_suggested_edit_moves_a_route_in_the_order_that_the_readme_shows() {
     let directory = TempDir::new().unwrap();
-    let services = include_str!("../../services.yaml");
+    // This is a copy of `examples/services.yaml`, because a reader of the README edits that file before running the tests.
+    let services = include_str!("services.yaml");
     let mut quickstart = start_with_demo_client(&config(&directory, services));
     quickstart.expect("demo client received route configuration");
     quickstart.expect(r#"replace each "web" with "web-v2" in "#);

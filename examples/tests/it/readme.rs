@@ -99,7 +99,7 @@ fn the_reference_has_each_feature() {
 #[test]
 fn the_readme_has_the_error_of_the_quickstart_for_a_missing_service() {
     let (valid, invalid) = ("\n    service: web\n", "\n    service: wbe\n");
-    let services = include_str!("../../services.yaml").replace(valid, invalid);
+    let services = include_str!("../../quickstart/tests/services.yaml").replace(valid, invalid);
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("services.yaml");
     std::fs::write(&path, services).unwrap();
