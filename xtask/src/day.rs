@@ -10,7 +10,8 @@ use crate::workspace::{Workspace, succeed};
 
 /// Each incident once. The machine can be busy, so each time limit is up to five times the stated one.
 pub(crate) fn short(workspace: &Workspace) -> Result<String> {
-    run_with(workspace, &["--slack", "5", "--test-threads", "2"])?;
+    let arguments = ["--slack", "5", "--test-threads", "2"];
+    play(workspace, Profile::Test, &arguments)?;
     Ok(String::new())
 }
 
@@ -22,9 +23,16 @@ pub(crate) fn long(workspace: &Workspace) -> Result<String> {
     Ok(format!("seed {seed}"))
 }
 
+/// Uses release builds, because the stated time limits are for a gateway as users deploy it. Unoptimized builds of the gateway
+/// and the judge take CPU from the four Envoys, and that delays the verdicts.
 pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
-    let gateway = program::binary(workspace, "multi_tenant_gateway", Profile::Test)?;
-    let mut day = program::command(workspace, "day")?;
+    play(workspace, Profile::Release, arguments)
+}
+
+fn play(workspace: &Workspace, profile: Profile, arguments: &[&str]) -> Result<()> {
+    let gateway = program::binary(workspace, "multi_tenant_gateway", profile)?;
+    let judge = program::binary(workspace, "day", profile)?;
+    let mut day = workspace.command(&judge.to_string_lossy());
     day.arg("--envoy").arg(interop::envoy(workspace)?);
     succeed(day.arg("--gateway").arg(gateway).args(arguments)).context("the day failed: see above")
 }

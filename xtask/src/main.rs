@@ -181,7 +181,7 @@ const CHORES: &[(&str, &str)] = &[
     ),
     (
         "day --seed N",
-        "the gate day with another seed and the stated time limits; --help lists the options",
+        "the gate day with another seed, release builds and the stated time limits; --help lists the options",
     ),
     (
         "grpc --runs N",
