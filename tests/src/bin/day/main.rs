@@ -24,6 +24,7 @@ mod world;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::builder::RangedU64ValueParser;
 use clap::{Parser, ValueEnum};
 use portolan_tests::{Runner, Selection};
 
@@ -44,7 +45,7 @@ struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How often each incident happens.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = RangedU64ValueParser::<usize>::new().range(1..=1000))]
     passes: usize,
     /// Multiplies each time limit, for a busy machine. Outside a rollout, no change gets more than 14 s.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
@@ -52,7 +53,7 @@ struct Args {
     /// Play only this incident. Can be given several times.
     #[arg(long, value_enum)]
     incident: Vec<Incident>,
-    /// Play only the day with churn and distance, for this long.
+    /// Play only the day with churn and distance, for at least this long. The last pass is always completed.
     #[arg(long, value_name = "MINUTES", conflicts_with_all = ["incident", "passes"])]
     churn_minutes: Option<u32>,
     /// Fail for the known kinds of findings too.
