@@ -23,6 +23,10 @@ pub(super) struct Divided {
     pub(super) members: BTreeMap<Name, Vec<Member>>,
     /// The members that refer to each resource, with `None` for the rest.
     pub(super) users: OnceCell<BTreeMap<Piece, Vec<Option<Name>>>>,
+    /// The names in the list of virtual hosts or filter chains, in their order. The default chain is in no list.
+    listed: Vec<Name>,
+    /// The first position of each name in `listed`.
+    positions: OnceCell<BTreeMap<Name, usize>>,
 }
 
 /// An encoded virtual host or filter chain.
@@ -47,6 +51,29 @@ impl Divided {
         }
     }
 
+    /// The position of a member in its list.
+    pub(super) fn position_of(&self, member: &Name) -> Option<usize> {
+        let positions = self.positions.get_or_init(|| {
+            // A later entry replaces an earlier one.
+            self.listed
+                .iter()
+                .cloned()
+                .zip(0..self.listed.len())
+                .rev()
+                .collect()
+        });
+        positions.get(member).copied()
+    }
+
+    /// The name of the listed member at the start of a path.
+    pub(super) fn listed_at(&self, url: &TypeUrl, path: &str) -> Option<&Name> {
+        let (number, position) = first_step(url, path)?;
+        if number == DEFAULT_CHAIN.1 {
+            return None;
+        }
+        self.listed.get(position)
+    }
+
     fn read(url: &TypeUrl, body: &Bytes) -> Result<Self, Malformed> {
         let mut rest = Vec::new();
         let mut divided = Self::default();
@@ -56,6 +83,9 @@ impl Divided {
                     if member_fields(url).iter().any(|at| at.1 == number) =>
                 {
                     let name = name_of(url, number, member)?;
+                    if number != DEFAULT_CHAIN.1 {
+                        divided.listed.push(name.clone());
+                    }
                     let body = body.slice_ref(member);
                     let members = divided.members.entry(name).or_default();
                     members.push(Member { number, body });
@@ -101,21 +131,27 @@ pub(super) fn join(
 
 /// The name of the member at the start of a path.
 pub(super) fn member_at(resource: &Resource, path: &str) -> Option<Name> {
+    let (number, position) = first_step(resource.type_url(), path)?;
+    let body = resource.body();
+    let member = protobuf::repeated(&body, number).nth(position)?;
+    name_of(resource.type_url(), number, member).ok()
+}
+
+/// The field number and the position of the member at the start of a path.
+fn first_step(url: &TypeUrl, path: &str) -> Option<(u32, usize)> {
     let first = path.split('.').next()?;
     let (field, position) = match first.split_once('[') {
         Some((field, position)) => (field, position.strip_suffix(']')?.parse().ok()?),
         None => (first, 0),
     };
-    let mut fields = member_fields(resource.type_url()).iter();
+    let mut fields = member_fields(url).iter();
     let At(_, number) = *fields.find(|at| at.0 == field)?;
     let has_position = field != first;
     if number != DEFAULT_CHAIN.1 && !has_position {
         // The path means the whole list.
         return None;
     }
-    let body = resource.body();
-    let member = protobuf::repeated(&body, number).nth(position)?;
-    name_of(resource.type_url(), number, member).ok()
+    Some((number, position))
 }
 
 fn member_fields(url: &TypeUrl) -> &'static [At] {

@@ -44,6 +44,20 @@ impl<'a> Pieces<'a> {
         new.difference(&old).cloned().collect()
     }
 
+    /// The virtual hosts or filter chains of a resource in the new snapshot that need `target`, without placeholders.
+    #[must_use]
+    pub fn members_needing(&self, resource: &Resource, target: &Piece) -> Vec<Piece> {
+        let mut members = Vec::new();
+        for stop in self.stops_to(resource, target) {
+            let user = stop.piece();
+            let is_member = (user.member.as_ref()).is_some_and(|name| !self.is_placeholder(name));
+            if is_member && self.needs(NEW, user).contains(target) {
+                members.push(user.clone());
+            }
+        }
+        members
+    }
+
     /// The resource with the clusters, assignments and internal listeners below it, in either version.
     #[must_use]
     pub fn with_backends(&self, resource: &Piece) -> BTreeSet<Piece> {
