@@ -44,6 +44,9 @@ pub(crate) struct FindingKey {
 impl FindingKey {
     /// The `nth` of a domain that another resource has too. The violations within a resource have the same kind, and count from 0.
     pub(crate) const SHARED_DOMAIN: usize = usize::MAX;
+
+    /// The lowest `nth` of a missing cluster that replaces a working one. Any other missing resource has 0.
+    pub(crate) const FIRST_REPLACEMENT: usize = 1;
 }
 
 /// A kind of [`Finding`].
@@ -85,7 +88,7 @@ pub enum FindingKind {
     /// Clients ACK a setting, but it does not work: for instance, a route overrides a filter under a misspelt name. Or gRPC
     /// cannot use a resource that its listeners reach. Requires the feature `schema`.
     ///
-    /// [`Checks::all`](crate::Checks::all) lists these as [advisories](crate::Report::advisories), which deny nothing. With a
+    /// The [default](crate::Checks::default) checks and [`Checks::all`](crate::Checks::all) list these as [advisories](crate::Report::advisories), which deny nothing. With a
     /// [policy](crate::Checks::with_policy) for this kind, any checks look for them, and they are ordinary findings.
     NoEffect,
 }
@@ -246,6 +249,14 @@ impl Finding {
     #[must_use]
     pub fn is_duplicate_claim(&self) -> bool {
         self.is_duplicate_claim
+    }
+
+    /// Whether a missing cluster replaces a working one in this field. Each virtual host or filter chain that does so has its own
+    /// finding, whereas other findings stand for all references of their resource to the missing one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_replacement(&self) -> bool {
+        self.kind() == FindingKind::Missing && self.key.nth >= FindingKey::FIRST_REPLACEMENT
     }
 
     /// The `Display` output after the first step of the path, for a caller that has its own name for this step.

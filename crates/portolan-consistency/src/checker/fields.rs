@@ -5,7 +5,7 @@ use portolan_core::Resource;
 use super::{Checker, key};
 use crate::audience::Audience;
 use crate::finding::FindingKey;
-use crate::schema::Rule;
+use crate::schema::{Rule, Validator};
 use crate::{Finding, FindingKind, Policy, Severity};
 
 impl Checker {
@@ -20,10 +20,15 @@ impl Checker {
         if resource.is_valid_for(mark.number(audience)) {
             return;
         }
-        let violations = match audience {
+        let validate = |validator: &Validator| match audience {
             Audience::EnvoyDecoder => validator.of_shared_api_listener(resource),
             _ => validator.of_resource(resource, audience, *mark),
         };
+        let mut violations = validate(validator);
+        if self.holds_pieces && validator.may_have_stopped_at(&violations) {
+            // Each further round would validate the whole resource again.
+            violations = validate(&Validator::clone(validator).with_most(usize::MAX));
+        }
         // Each group must read these references, so the resource does not count as done.
         let reader = &*self.checks.references;
         let has_struct_references = self.struct_references.add(resource, reader);

@@ -1,0 +1,106 @@
+//! Decides which missing resources deny a change under the [default checks](crate::Checks::default).
+//!
+//! A denial also stops the group's revocations and deletions, so a missing resource denies only the change that makes things worse.
+//! A missing cluster may be in the bootstrap, and Envoy fails only the requests for it. So it denies only if it replaces a working one.
+//! For any other missing resource, Envoy delays the whole listener or cluster that needs it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::well_known::CLUSTER;
+use portolan_core::{Lookup, Name, Snapshot, TypeUrl};
+use portolan_references::pieces::Pieces;
+
+use crate::finding::FindingKey;
+use crate::links::identified_by;
+use crate::report::Store;
+use crate::{Checks, Finding, Policy};
+
+/// The findings that deny the change from `published` to `next`. Each takes the place of the stored warning for its reference.
+pub(crate) fn denials(
+    store: &Store,
+    published: &Snapshot,
+    next: &Snapshot,
+    checks: &Checks,
+) -> Vec<Finding> {
+    let mut denials = Vec::new();
+    let mut missing_clusters = BTreeMap::<_, MissingClusters<'_>>::new();
+    for finding in store.missing_resources() {
+        let Some(target) = finding.target() else {
+            continue;
+        };
+        if checks.fallback_types.contains(target) {
+            continue;
+        }
+        let name = Name::from(finding.value());
+        if *target != CLUSTER {
+            if !is_known_gap(published, target, &name, checks) {
+                denials.push(denying(finding));
+            }
+        } else if is_changed(finding, published, next) {
+            let of_type = missing_clusters.entry(finding.type_url()).or_default();
+            of_type.insert((finding.name().clone(), name), finding);
+        }
+    }
+
+    let change = Pieces::new(published, next, &*checks.references);
+    let has_worked = |cluster: &Name| {
+        checks.is_external(&CLUSTER, cluster) || !is_absent(published, &CLUSTER, cluster)
+    };
+    for (type_url, findings) in missing_clusters {
+        let clusters = BTreeSet::from_iter(findings.keys().map(|(_, cluster)| cluster));
+        let is_missing = |cluster: &Name| clusters.contains(cluster);
+        let replacements = change.replacements(type_url, is_missing, has_worked);
+        for (at, replacement) in replacements.into_iter().enumerate() {
+            let Some(finding) = findings.get(&(replacement.resource, replacement.cluster)) else {
+                continue;
+            };
+            // The stored finding is at the first field with this cluster, which can belong to another host.
+            denials.push(Finding {
+                key: FindingKey {
+                    nth: FindingKey::FIRST_REPLACEMENT + at,
+                    ..finding.key.clone()
+                },
+                path: replacement.path,
+                places: None,
+                ..denying(finding)
+            });
+        }
+    }
+    denials
+}
+
+/// The findings in the resources of one type, by the names of the resource and of the cluster.
+type MissingClusters<'a> = BTreeMap<(Name, Name), &'a Finding>;
+
+fn denying(finding: &Finding) -> Finding {
+    Finding {
+        policy: Policy::Deny,
+        ..finding.clone()
+    }
+}
+
+/// Whether the published snapshot refers to this resource and lacks it too.
+fn is_known_gap(published: &Snapshot, type_url: &TypeUrl, name: &Name, checks: &Checks) -> bool {
+    if !is_absent(published, type_url, name) {
+        return false;
+    }
+    let mut referrers = published.referrers(&*checks.references, type_url, name);
+    referrers.next().is_some()
+}
+
+fn is_absent(snapshot: &Snapshot, type_url: &TypeUrl, name: &Name) -> bool {
+    matches!(snapshot.lookup(type_url, name), Lookup::Absent)
+        && identified_by(snapshot, type_url, name).is_empty()
+}
+
+/// Whether the resource with this finding is new or differs from the published one.
+fn is_changed(finding: &Finding, published: &Snapshot, next: &Snapshot) -> bool {
+    let [old, new] = [published, next].map(|snapshot| {
+        let set = snapshot.set(finding.type_url())?;
+        set.get(finding.name())
+    });
+    match (old, new) {
+        (Some(old), Some(new)) => !old.same_content(new),
+        _ => true,
+    }
+}
