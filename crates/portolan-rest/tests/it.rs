@@ -14,6 +14,7 @@ use portolan_resources::{AddTyped, build};
 use portolan_server::XdsServer;
 use serde_json::{Value, json};
 use tokio_stream::StreamExt;
+use tonic::transport::server::TcpConnectInfo;
 use tower_service::Service;
 
 /// A server with the cluster `web` for the node `edge-1`.
@@ -148,4 +149,32 @@ async fn incomplete_requests_have_limited_memory_and_time() {
     assert_eq!(statuses[1..], [StatusCode::REQUEST_TIMEOUT; 32]);
     let response = post(r#"{"node":{"id":"edge-1"}}"#.into()).await;
     assert_eq!(response.unwrap().status(), StatusCode::OK);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_local_client_can_poll_a_private_key() {
+    let (writer, reader) = SnapshotCache::new(NodeId::default()).split();
+    let mut snapshot = Snapshot::builder();
+    let secret = build::tls_certificate("site", "chain", "key");
+    snapshot.add(&secret).unwrap();
+    let _ = writer.set(&"edge-1".to_owned(), snapshot.build());
+    let xds = XdsServer::builder(Arc::new(reader)).build();
+    let body = json!({ "node": { "id": "edge-1" }, "resource_names": ["site"] }).to_string();
+
+    let (status, answer) = post(&xds, "/v3/discovery:secrets", body.clone()).await;
+    assert_eq!(status, StatusCode::FORBIDDEN);
+    assert!(answer["error"].as_str().unwrap().contains("AdmitAll"));
+    for (ip, expected) in [
+        ([192, 0, 2, 1], StatusCode::FORBIDDEN),
+        ([127, 0, 0, 1], StatusCode::OK),
+    ] {
+        let connection = TcpConnectInfo {
+            local_addr: None,
+            remote_addr: Some((ip, 4000).into()),
+        };
+        let request = Request::post("/v3/discovery:secrets").extension(connection);
+        let request = request.body(Body::from(body.clone())).unwrap();
+        let response = portolan_rest::routes(&xds).call(request).await.unwrap();
+        assert_eq!(response.status(), expected, "{ip:?}");
+    }
 }

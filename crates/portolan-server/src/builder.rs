@@ -55,7 +55,8 @@ impl XdsServerBuilder {
         self
     }
 
-    /// Sets the admission check, which can deny streams. Default: the server accepts all streams.
+    /// Sets the admission check, which can deny streams. Default: the server accepts all streams, but
+    /// [refuses secrets](crate::AdmitAll) to anonymous clients on other machines.
     pub fn with_admission(mut self, admission: impl Admission) -> Self {
         self.config.admission = Some(Arc::new(admission));
         self
@@ -76,7 +77,7 @@ impl XdsServerBuilder {
     /// has the address and the client certificate.
     ///
     /// Use it for a custom transport, for the listener of another tonic version, or to derive another identity from the
-    /// certificate. If the function panics, the server denies the call.
+    /// certificate. A client without an address counts as remote. If the function panics, the server denies the call.
     pub fn with_peer(
         mut self,
         extract: impl Fn(&http::Extensions) -> Peer + Send + Sync + 'static,

@@ -24,7 +24,8 @@ pub enum CloseReason {
     NoNode,
     /// The client broke a rule of the protocol, or exceeded a limit. Status as for [`Unreadable`](Self::Unreadable).
     Protocol(ProtocolError),
-    /// The [`Admission`](crate::Admission) check denied the stream, or a later request. The error determines the status.
+    /// The [`Admission`](crate::Admission) check denied the stream, or a later request. Without a check, an anonymous client
+    /// would have [received a secret](crate::AdmitAll). The error determines the status.
     NotAdmitted(StreamError),
     /// The source denied the node, for example because it belongs to no node group. The error determines the status.
     SourceDenied(StreamError),

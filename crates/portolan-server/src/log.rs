@@ -66,7 +66,7 @@ fn remedy_for_unknown_peer(peer: &Peer, reason: &CloseReason) -> Option<&'static
         return None;
     }
     Some(
-        "the server found no address and no certificate for this connection; if the client presents a certificate, the server runs on another version of tonic than `portolan::tonic` or on a custom transport; see \"Your own server\" in the guide, or pass the connection's data with `with_peer`",
+        "the server found no address and no certificate for this connection; if the client is local or presents a certificate, the server runs on another version of tonic than `portolan::tonic` or on a custom transport; see \"Your own server\" in the guide, or pass the connection's data with `with_peer`",
     )
 }
 

@@ -21,6 +21,7 @@ use tonic::body::Body;
 use tonic::client::{Grpc, GrpcService};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{Body as HttpBody, Bytes, StdError};
+use tonic::transport::server::TcpConnectInfo;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tonic_prost::ProstCodec;
@@ -91,7 +92,12 @@ impl<Q: Request> Stream<Q> {
         let mut grpc = Grpc::new(transport);
         let ready = grpc.ready().await.map_err(Into::into);
         ready.map_err(Status::from_error)?;
-        let outbound = tonic::Request::new(UnboundedReceiverStream::new(outbound));
+        let mut outbound = tonic::Request::new(UnboundedReceiverStream::new(outbound));
+        // A server in this process then sees a local client without an address, as on a Unix socket of its `Incoming`.
+        outbound.extensions_mut().insert(TcpConnectInfo {
+            local_addr: Some(([127, 0, 0, 1], 0).into()),
+            remote_addr: None,
+        });
         let path = PathAndQuery::from_static(Q::PATH);
         let codec = ProstCodec::<Q, Q::Response>::default();
         let responses = grpc.streaming(outbound, path, codec).await?.into_inner();

@@ -31,6 +31,7 @@ pub(crate) mod large_work;
 mod medium_work;
 mod peer_semaphore;
 pub(crate) mod refusals;
+pub(crate) mod refused_secrets;
 pub(crate) mod request_memory;
 pub(crate) mod silent_streams;
 pub(crate) mod stalled_streams;

@@ -86,6 +86,7 @@ pub(super) async fn open(
     if let Some(connection) = connection_of(&call.head.extensions) {
         stream.server.listeners.admitted(connection);
     }
+    stream.note_admitted();
     stream.observe(|callbacks, stream| callbacks.stream_admitted(stream));
     let status = stream.server.observatory.status();
     stream.record.extensions = status.enrol(&stream.info, node.raw());

@@ -36,6 +36,7 @@ mod released;
 mod requests;
 mod responses;
 mod schema;
+mod secret_access;
 mod services;
 mod source;
 mod standby;

@@ -1,4 +1,4 @@
-//! The warning for a NACK of secrets names them.
+//! The warning for a NACK of secrets names them, and the warning for any NACK hides their values.
 
 use std::time::Duration;
 
@@ -99,4 +99,18 @@ async fn the_warning_for_another_type_has_no_secrets() {
     nack(&client, &response, ERROR);
     client.assert_quiet().await;
     assert!(!warnings.one_with(NACKED).contains("secrets"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_without_the_schema_hides_the_quoted_values_of_a_nacked_resource() {
+    let warnings = Warnings::record();
+    let xds = server(&TestSource::with_clusters(&[("a", b"\x12\x08key-4711")]));
+    let mut client = Client::of_clusters(&xds, "n").await;
+    let response = client.response().await;
+    let text = "Error adding/updating cluster(s) a: Duplicated key: 'key-4711' in 'credentials'";
+    nack(&client, &response, text);
+    client.discard_for(SECOND).await;
+    let line = warnings.one_with(NACKED);
+    let shown = "cluster(s) a: Duplicated key: [redacted] in 'credentials'";
+    assert!(line.contains(shown), "{line}");
 }
