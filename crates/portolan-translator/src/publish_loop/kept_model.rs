@@ -79,7 +79,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
     pub(super) fn abandon_kept_model(&mut self, group: &G) {
         if let Some(last_accepted) = &self.parts.stages.last_accepted {
             lock(last_accepted).drop_kept();
-            self.to_repeat.push(group.clone());
+            self.to_repeat.insert(group.clone());
         }
     }
 

@@ -9,8 +9,8 @@ mod problem;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{AssertUnwindSafe, RefUnwindSafe};
-use std::sync::{Arc, Mutex, Weak};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use portolan_core::internal::lock;
 use portolan_core::{GroupKey, Name, TypeUrl};
@@ -44,9 +44,22 @@ impl PublishStatus {
     ///
     /// A group that has had no nodes for the [linger time](crate::PublishLoopBuilder::with_linger) is left out, because
     /// its problem affects no proxy.
+    ///
+    /// In a `ControlPlane`, the list ends with the groups whose anonymous nodes are refused their secrets. The
+    /// [name](Cause::name) of this cause is `secrets_refused`. Such a problem ends when the nodes are admitted or disconnect, and at
+    /// the latest 40 s after the last refusal.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
         self.0.problems()
+    }
+
+    /// Adds the results of a function to the problems. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn show_server_problems(
+        &self,
+        read: impl Fn() -> Vec<Problem> + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+    ) {
+        self.0.show_server_problems(ServerProblems(Box::new(read)));
     }
 
     /// The findings in the newest checked snapshot of the group with this name, whether it was published or denied.
@@ -92,9 +105,22 @@ impl fmt::Debug for PublishStatus {
 
 type Origins = BTreeMap<(TypeUrl, Name), (&'static str, Arc<str>)>;
 
+/// Reads the problems that only the server knows. This crate does not depend on the server.
+pub(crate) struct ServerProblems(
+    Box<dyn Fn() -> Vec<Problem> + Send + Sync + UnwindSafe + RefUnwindSafe>,
+);
+
+impl fmt::Debug for ServerProblems {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ServerProblems")
+    }
+}
+
 /// A [`Board`], whatever its group keys are.
 pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
     fn problems(&self) -> Vec<Problem>;
+
+    fn show_server_problems(&self, problems: ServerProblems);
 
     fn sources(&self) -> Vec<ShownFollower>;
 
@@ -115,6 +141,7 @@ pub(crate) struct Board<G> {
     #[cfg(feature = "consistency")]
     advisories: advisories::Advisories<G>,
     sources: Mutex<Vec<ShownFollower>>,
+    server: OnceLock<ServerProblems>,
     /// It is only read from here.
     tracked: AssertUnwindSafe<Weak<Groups<G>>>,
 }
@@ -141,6 +168,7 @@ impl<G: GroupKey> Board<G> {
             #[cfg(feature = "consistency")]
             advisories: advisories::Advisories::new(),
             sources: Mutex::default(),
+            server: OnceLock::new(),
             tracked: AssertUnwindSafe(tracked.map(Arc::downgrade).unwrap_or_default()),
         }
     }
@@ -223,7 +251,16 @@ impl<G: GroupKey> AnyBoard for Board<G> {
     fn problems(&self) -> Vec<Problem> {
         let sources = self.sources();
         let of_sources = sources.iter().filter_map(ShownFollower::problem);
-        of_sources.chain(self.problems_of_groups()).collect()
+        let mut problems = Vec::from_iter(of_sources);
+        problems.extend(self.problems_of_groups());
+        if let Some(ServerProblems(read)) = self.server.get() {
+            problems.extend(read());
+        }
+        problems
+    }
+
+    fn show_server_problems(&self, problems: ServerProblems) {
+        self.server.get_or_init(|| problems);
     }
 
     fn sources(&self) -> Vec<ShownFollower> {

@@ -56,10 +56,11 @@ fn scopes() -> [WaitScope<String>; 3] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_without_nodes_is_accepted_only_without_a_minimum() {
+async fn a_wait_without_nodes_is_accepted_only_with_a_minimum_of_zero() {
     for scope in scopes() {
         let bed = with_a_model().await;
-        let report = bed.publisher.wait(scope.clone(), ms(250)).await.unwrap();
+        let optional = scope.clone().with_min_nodes(0);
+        let report = bed.publisher.wait(optional, ms(250)).await.unwrap();
         assert!(report.is_accepted());
         assert_eq!((report.missing_nodes(), bed.elapsed()), (0, ms(0)));
         assert_eq!(report.to_string(), "no node is connected");

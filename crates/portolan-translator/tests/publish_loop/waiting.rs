@@ -48,14 +48,14 @@ pub(crate) fn outcomes(waited: &Rollout<String>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_without_nodes_returns_at_once() {
+async fn a_wait_that_needs_no_node_returns_at_once() {
     let bed = Bed::new();
     bed.publisher.serve_group(&"edge".to_owned());
     bed.settle(Model::of(["a"])).await;
     bed.publisher.update(Model::of(["b"])).unwrap();
     let waited = bed
         .publisher
-        .wait(WaitScope::all(), ms(10_000))
+        .wait(WaitScope::all().with_min_nodes(0), ms(10_000))
         .await
         .unwrap();
     assert_eq!(waited.groups().count(), 0);
