@@ -19,7 +19,7 @@ use std::time::SystemTime;
 
 use portolan_server::XdsServer;
 use portolan_steering::Steering;
-use portolan_translator::PublishStatus;
+use portolan_translator::{Cause, PublishStatus};
 
 use self::certificates::Certificates;
 pub(crate) use self::diagnosis::Diagnosis;
@@ -61,6 +61,8 @@ impl Origins {
     pub(crate) fn diagnoses(&self) -> Vec<Diagnosis> {
         let problems = self.publishing.iter().flat_map(PublishStatus::problems);
         let mut diagnoses: Vec<_> = problems
+            // These are read from the server below, which may have no publish loop.
+            .filter(|problem| problem.cause != Cause::SecretsRefused)
             .flat_map(|problem| Diagnosis::of_problem(&problem))
             .collect();
         // An invalid folder freezes nothing if no group of its name is served.
@@ -87,6 +89,8 @@ impl Origins {
         diagnoses.extend(self.extensions.diagnoses(self));
         diagnoses.extend(self.unreported.diagnoses(self, SystemTime::now()));
         diagnoses.extend(oversized::diagnoses(self.xds.status()));
+        let refused = self.xds.refused_secrets().groups();
+        diagnoses.extend(refused.into_iter().map(Diagnosis::of_refused_secrets));
         if let Some(since) = self.xds.expired_handshakes_since() {
             diagnoses.push(Diagnosis::new(
                 DiagnosisKind::ExpiredHandshakes,

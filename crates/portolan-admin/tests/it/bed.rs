@@ -1,12 +1,14 @@
 //! A server with its admin routes, and clients that call both without a transport.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use axum::Router;
 use axum::body::{Body, to_bytes};
+use axum::extract::ConnectInfo;
 use axum::response::Response;
+use axum::{Extension, Router};
 use http::{Request, StatusCode};
 use portolan_admin::Admin;
 use portolan_cache::{SnapshotCache, SnapshotCacheWriter};
@@ -16,11 +18,15 @@ use portolan_harness::Delta;
 use portolan_resources::build;
 use portolan_server::XdsServer;
 use serde_json::Value;
+use tokio::net::TcpListener;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 
 /// Only reached if the test hangs.
 const TOO_LONG: Duration = Duration::from_secs(30);
+
+const LOCAL_CLIENT: ConnectInfo<SocketAddr> =
+    ConnectInfo(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 4000));
 
 /// Nodes belong to the group of their cluster.
 pub(crate) struct Bed {
@@ -60,7 +66,13 @@ impl Bed {
         self.send(request).await
     }
 
-    pub(crate) async fn send(&self, request: Request<Body>) -> Response {
+    /// The routes for a client on this machine.
+    pub(crate) fn local_routes(&self) -> Router {
+        self.routes.clone().layer(Extension(LOCAL_CLIENT))
+    }
+
+    pub(crate) async fn send(&self, mut request: Request<Body>) -> Response {
+        request.extensions_mut().insert(LOCAL_CLIENT);
         let response = self.routes.clone().oneshot(request);
         timeout(TOO_LONG, response).await.unwrap().unwrap()
     }
@@ -85,6 +97,12 @@ impl Bed {
         };
         timeout(TOO_LONG, repeated).await.unwrap()
     }
+}
+
+/// Serves routes on an axum server that passes each client's address on.
+pub(crate) fn serve(listener: TcpListener, routes: Router) {
+    let service = routes.into_make_service_with_connect_info::<SocketAddr>();
+    tokio::spawn(axum::serve(listener, service).into_future());
 }
 
 pub(crate) async fn json(response: Response) -> Value {

@@ -38,7 +38,7 @@ async fn csds_has_one_configuration_per_node_with_its_error() {
         let path = format!("/api/v1/nodes/{id}");
         bed.json_when(&path, |node| node["state"] == state).await;
     }
-    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.routes.clone());
+    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.local_routes());
     let all = csds
         .fetch_client_status(ClientStatusRequest::default())
         .await;

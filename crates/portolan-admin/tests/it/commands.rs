@@ -369,7 +369,7 @@ async fn the_token_of_the_page_permits_only_reading() {
             assert_eq!(response.status(), expected, "{path} with {credentials:?}");
         }
     }
-    let mut csds = ClientStatusDiscoveryServiceClient::new(plane.bed.routes.clone());
+    let mut csds = ClientStatusDiscoveryServiceClient::new(plane.bed.local_routes());
     let denied = csds
         .fetch_client_status(ClientStatusRequest::default())
         .await;

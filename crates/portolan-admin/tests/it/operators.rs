@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+use axum::extract::ConnectInfo;
 use http::{Request, StatusCode};
 use portolan_admin::{Admin, Commands, Token};
 use portolan_cache::SnapshotCache;
@@ -18,6 +19,10 @@ use tonic::body::Body;
 use tonic::transport::{Channel, Server};
 use tower::ServiceExt as _;
 
+use crate::bed::text;
+
+const TOKEN: &str = "0123456789abcdef";
+const REMOTE: &str = "192.0.2.1:4000";
 const PATHS: [&str; 6] = [
     "/",
     "/api/v1/fleet",
@@ -116,11 +121,92 @@ async fn a_reverse_proxy_may_pass_its_host_on_only_if_the_page_has_a_token() {
 }
 
 #[tokio::test]
-async fn serve_admits_all_clients_by_default() {
+async fn serve_admits_local_clients_by_default() {
     let proxy = |_: &_| Peer::unknown().with_identity("proxy");
     for admin in [admin(|xds| xds), admin(|xds| xds.with_peer(proxy))] {
         assert!(is_admitted(&served(admin).await).await);
     }
+}
+
+/// The status and the body of each route and of CSDS, for a client with this address and the token.
+async fn answers(admin: &Admin, address: Option<&str>) -> Vec<(StatusCode, String)> {
+    let request = |path: &str| {
+        let mut request = Request::get(path).header("authorization", format!("Bearer {TOKEN}"));
+        if let Some(address) = address {
+            request = request.extension(ConnectInfo(address.parse::<SocketAddr>().unwrap()));
+        }
+        request.body(Body::empty()).unwrap()
+    };
+    let csds = "/envoy.service.status.v3.ClientStatusDiscoveryService/FetchClientStatus";
+    let mut answers = Vec::new();
+    for path in PATHS.into_iter().chain([csds]) {
+        let response = admin.routes().oneshot(request(path)).await.unwrap();
+        answers.push((response.status(), text(response).await));
+    }
+    answers
+}
+
+#[tokio::test]
+async fn merged_routes_admit_only_loopback_addresses_by_default() {
+    let admin = admin(|xds| xds);
+    for address in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+        for (status, _) in answers(&admin, Some(address)).await {
+            assert_ne!(status, StatusCode::FORBIDDEN, "{address}");
+        }
+    }
+    for (address, cause) in [
+        (Some(REMOTE), "another machine"),
+        (None, "into_make_service_with_connect_info"),
+    ] {
+        for (status, body) in answers(&admin, address).await {
+            assert_eq!(status, StatusCode::FORBIDDEN, "{address:?}");
+            assert!(
+                body.contains(cause) && body.contains("with_token"),
+                "{body}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_token_or_a_rule_admits_a_remote_client() {
+    let with_token = admin(|xds| xds).with_token(Token::new(TOKEN).unwrap());
+    let is_operator = |peer: &Peer| peer.address() == REMOTE.parse().ok();
+    for admin in [with_token, admin(|xds| xds).with_operators(is_operator)] {
+        let answers = answers(&admin, Some(REMOTE)).await;
+        assert_eq!(answers[1].0, StatusCode::OK);
+    }
+}
+
+#[tokio::test]
+async fn csds_on_a_tonic_server_denies_a_remote_client_by_default() {
+    let remote = |_: &_| Peer::unknown().with_address(REMOTE.parse().unwrap());
+    for (admin, denial) in [
+        (admin(|xds| xds), None),
+        (
+            admin(|xds| xds.with_peer(remote)),
+            Some(Code::PermissionDenied),
+        ),
+    ] {
+        let (listener, address) = listen().await;
+        let server = Server::builder().add_service(admin.client_status());
+        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+        let mut csds = ClientStatusDiscoveryServiceClient::new(connect(address).await.unwrap());
+        let result = csds
+            .fetch_client_status(ClientStatusRequest::default())
+            .await;
+        assert_eq!(result.err().map(|status| status.code()), denial);
+    }
+}
+
+#[tokio::test]
+async fn serve_on_a_network_address_admits_local_clients_with_a_local_host() {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).await.unwrap();
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port()));
+    tokio::spawn(admin(|xds| xds).serve(listener));
+    assert!(is_admitted(&connect(address).await.unwrap()).await);
+    let rebound = get_with(address, "/", &[("host", "site.example")]).await;
+    assert_eq!(rebound.unwrap().status, 403);
 }
 
 /// A tonic server with tonic's TLS, on which certificates are optional.

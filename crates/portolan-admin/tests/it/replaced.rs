@@ -96,7 +96,7 @@ impl Deployment {
         let pod = self.start_unlisted(name, cluster).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.list(name, listener.local_addr().unwrap());
-        tokio::spawn(axum::serve(listener, pod.bed.routes.clone()).into_future());
+        crate::bed::serve(listener, pod.bed.routes.clone());
         pod
     }
 

@@ -41,7 +41,7 @@ impl Replicas {
     async fn serve(&self, name: &str, routes: Router) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         self.add(name, listener.local_addr().unwrap());
-        tokio::spawn(axum::serve(listener, routes).into_future());
+        crate::bed::serve(listener, routes);
     }
 
     fn add(&self, name: &str, address: std::net::SocketAddr) {
@@ -58,7 +58,7 @@ async fn join(bed: &Bed, id: &str) -> Delta {
 }
 
 async fn client_status(bed: &Bed) -> Vec<ClientConfig> {
-    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.routes.clone());
+    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.local_routes());
     let response = csds.fetch_client_status(ClientStatusRequest::default());
     response.await.unwrap().into_inner().config
 }

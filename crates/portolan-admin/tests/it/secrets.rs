@@ -68,7 +68,7 @@ async fn no_response_has_a_private_key() {
             "{path}: {response}"
         );
     }
-    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.routes.clone());
+    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.local_routes());
     let all = csds
         .fetch_client_status(ClientStatusRequest::default())
         .await;
