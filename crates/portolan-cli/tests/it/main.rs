@@ -11,6 +11,7 @@ mod deploy;
 mod earlier_server;
 mod etcd;
 mod explain;
+mod exposure;
 mod folders;
 mod foreign_files;
 mod help;

@@ -15,9 +15,6 @@ use tonic::Code;
 use crate::operate::{eventually, portolan, serve};
 use crate::serve::{Server, write};
 
-const SECRET: &str = r#"{"@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret",
-    "name": "key", "generic_secret": {"secret": {"inline_string": "s"}}}"#;
-
 fn directory() -> TempDir {
     let directory = TempDir::new().unwrap();
     write(directory.path(), "all.yaml", &["web"]);
@@ -103,7 +100,6 @@ fn invalid_options_are_errors_that_name_their_flag() {
 #[tokio::test]
 async fn the_json_log_metrics_and_probes_work_and_sighup_ends_nothing() {
     let directory = directory();
-    fs::write(directory.path().join("secret.json"), SECRET).unwrap();
     let mut server = Server::start_with(
         directory.path(),
         &["--metrics", "0", "--log-format", "json"],
@@ -116,7 +112,6 @@ async fn the_json_log_metrics_and_probes_work_and_sighup_ends_nothing() {
         );
         line["message"].as_str().unwrap().to_owned()
     };
-    assert!(text(&mut server, "the files contain secrets").contains("--client-identity"));
     let url = text(&mut server, "metrics and probes are at")
         .rsplit(' ')
         .next()

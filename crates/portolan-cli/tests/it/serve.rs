@@ -22,12 +22,11 @@ impl Server {
     }
 
     pub(crate) fn start_with(directory: &Path, options: &[&str]) -> Self {
-        let own = [
-            "serve",
-            directory.to_str().unwrap(),
-            "--listen",
-            "127.0.0.1:0",
-        ];
+        Self::start_on("127.0.0.1:0", directory, options)
+    }
+
+    pub(crate) fn start_on(listen: &str, directory: &Path, options: &[&str]) -> Self {
+        let own = ["serve", directory.to_str().unwrap(), "--listen", listen];
         let mut program = Program::start(env!("CARGO_BIN_EXE_portolan"), own.iter().chain(options));
         let line = program.expect("serving xDS on ");
         let (_, rest) = line.split_once("serving xDS on ").unwrap();

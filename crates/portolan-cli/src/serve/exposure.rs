@@ -1,0 +1,102 @@
+//! Keeps the secrets in the files from clients that could claim any group.
+//!
+//! The server itself refuses secrets to anonymous clients. The CLI knows its flags and files, so it reports the mistake before a proxy
+//! is affected. It also protects one group's folder from the certificates of another group.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use super::TlsArgs;
+use super::directory::Resources;
+use super::folder_groups::FolderGroups;
+use crate::folders::{Folders, GroupVerdict, Scope};
+
+/// The files whose secrets the wrong client could read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exposure {
+    Nothing,
+    /// Each client has a certificate, so it may read the shared files. But no certificate is bound to a group.
+    Folders,
+    AllFiles,
+}
+
+impl Exposure {
+    pub(super) fn of(listen: SocketAddr, tls: &TlsArgs) -> Self {
+        let is_local = listen.ip().to_canonical().is_loopback();
+        if is_local || tls.trust_clients || !tls.client_identity.is_empty() {
+            Self::Nothing
+        } else if tls.client_ca.is_some() {
+            Self::Folders
+        } else {
+            Self::AllFiles
+        }
+    }
+
+    /// Fails if one of these scopes, which have secrets, is exposed.
+    pub(super) fn check_all(self, with_secrets: &BTreeSet<Scope>) -> Result<(), String> {
+        for scope in with_secrets {
+            self.check(scope)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the files that a group receives have exposed secrets.
+    pub(super) fn check_group(
+        self,
+        group: &str,
+        with_secrets: &BTreeSet<Scope>,
+    ) -> Result<(), String> {
+        for scope in [None, Some(group.to_owned())] {
+            if with_secrets.contains(&scope) {
+                self.check(&scope)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(self, scope: &Scope) -> Result<(), String> {
+        let files = match scope {
+            Some(folder) => format!("the files in the folder {folder:?}"),
+            None => "the shared files".to_owned(),
+        };
+        let (readers, flags) = match (self, scope) {
+            (Self::Nothing, _) | (Self::Folders, None) => return Ok(()),
+            (Self::Folders, Some(_)) => ("any client with a certificate", "--client-identity"),
+            (Self::AllFiles, _) => (
+                "any client that reaches --listen",
+                "--client-ca and --client-identity",
+            ),
+        };
+        Err(format!(
+            "{files} contain secrets that {readers} could read; bind groups to client certificates with {flags}, or pass --trust-clients"
+        ))
+    }
+}
+
+/// The scopes whose resources have secrets. `previous` is the last published model.
+pub(super) fn scopes_with_secrets(
+    folders: &Folders,
+    groups: &FolderGroups,
+    previous: Option<&Resources>,
+) -> BTreeSet<Scope> {
+    let mut scopes = BTreeSet::new();
+    for (name, group) in folders.groups() {
+        if group.has_secrets() {
+            scopes.insert(name.map(str::to_owned));
+        }
+    }
+    // An invalid or vanished folder offers its last valid resources, although its files may no longer have their secrets.
+    for scope in previous.into_iter().flat_map(Resources::with_secrets) {
+        let Some(name) = scope else {
+            continue;
+        };
+        let offers_old_resources = match folders.group(scope) {
+            Some(group) => group.verdict() == GroupVerdict::Invalid,
+            None => groups.is_in_reserve(name),
+        };
+        if offers_old_resources {
+            scopes.insert(scope.clone());
+        }
+    }
+    scopes
+}
