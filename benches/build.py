@@ -131,7 +131,7 @@ def main() -> None:
         sys.exit(__doc__)
     print("| program | cold: time, CPU | incremental | stripped | slowest crates |")
     print("|---|--:|--:|--:|---|")
-    portolan = f'portolan = {{ path = "{ROOT / "crates/portolan"}", features = ["health", "schema"] }}\n'
+    portolan = f'portolan = {{ path = "{ROOT / "crates/portolan"}" }}\n'
     program = (ROOT / "examples/src/bin/embed_in_tonic.rs").read_text()
     measure("Portolan", portolan, program, flags)
     measure("tonic and `envoy-types`", PLAIN_DEPENDENCIES, PLAIN, flags)

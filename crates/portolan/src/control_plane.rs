@@ -87,21 +87,19 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     /// for [`Publisher::validate`].
     ///
     /// ```
-    /// use portolan::consistency::Checks;
     /// use portolan::prelude::*;
     ///
     /// fn translate(port: &u16, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
-    ///     out.add(&build::http_listener("ingress", ([0, 0, 0, 0], *port).into(), "routes"))?;
+    ///     out.add(&build::tcp_listener("metrics", ([0, 0, 0, 0], 9090).into(), "metrics"))?;
+    ///     out.add(&build::tcp_listener("web", ([0, 0, 0, 0], *port).into(), "web"))?;
     ///     Ok(())
     /// }
     ///
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() {
-    /// let plane = ControlPlane::builder(NodeId::default(), translate)
-    ///     .with_checks(Checks::strict())
-    ///     .start();
-    /// let error = plane.validate(10000, ["envoy-1".to_owned()]).await.unwrap_err();
-    /// assert!(error.to_string().ends_with("there is no such RouteConfiguration"));
+    /// let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    /// let error = plane.validate(9090, ["envoy-1".to_owned()]).await.unwrap_err();
+    /// assert!(error.to_string().contains("also used by Listener"));
     /// # }
     /// ```
     ///

@@ -99,7 +99,8 @@ impl Membership {
     }
 
     /// Adds the nodes of the other replicas to a fleet page. They reach this page at `url`, such as
-    /// `http://xds-0.xds:18001`. For TLS between the pages, use [`Admin::with_replicas`] instead.
+    /// `http://xds-0.xds:18001`. Replicas on different machines need the same [token](Admin::with_token). For TLS between the pages,
+    /// use [`Admin::with_replicas`] instead.
     pub fn share_admin(&mut self, admin: Admin, url: impl Into<String>) -> Admin {
         self.own.admin_url = Some(url.into());
         let admins = self.pages.listed.subscribe();

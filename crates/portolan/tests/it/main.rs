@@ -4,6 +4,8 @@ mod change_times;
 mod churn;
 mod compat;
 #[cfg(feature = "schema")]
+mod defaults;
+#[cfg(feature = "schema")]
 mod discovered_filters;
 #[cfg(feature = "store")]
 mod ending;
@@ -21,6 +23,7 @@ mod last_good;
 #[cfg(feature = "steering")]
 mod late_requests;
 mod lifetime;
+mod refused_secrets;
 mod released;
 #[cfg(feature = "steering")]
 mod rows;

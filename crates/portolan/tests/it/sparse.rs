@@ -90,7 +90,9 @@ async fn outcomes(plane: &Plane) -> Vec<NodeOutcome> {
 }
 
 async fn get(routes: &axum::Router, path: &str) -> Value {
-    let request = axum::http::Request::get(path).body(Body::empty()).unwrap();
+    let client = axum::extract::ConnectInfo(std::net::SocketAddr::from(([127, 0, 0, 1], 1)));
+    let request = axum::http::Request::get(path).extension(client);
+    let request = request.body(Body::empty()).unwrap();
     let response = routes.clone().oneshot(request).await.unwrap();
     serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap()
 }

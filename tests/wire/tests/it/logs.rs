@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use portolan::ControlPlane;
 use portolan::consistency::Checks;
@@ -17,9 +18,13 @@ use portolan::server::{Admission, AdmissionRequest, Callbacks, Event, ResponseIn
 use portolan::translator::{BoxError, Feed, Follower, ModelSource};
 use portolan_files::Reader;
 use portolan_tests::{Delta, TestError};
+use tokio::net::TcpListener;
+use tokio::time::timeout;
 use tonic::Request;
 use tonic::service::interceptor::InterceptedService;
+use tower::ServiceExt as _;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
 const KEY: &str = "PRIVATE-KEY";
 const FORGED: &str = "x\nforged";
@@ -217,6 +222,33 @@ async fn the_log_promises_a_last_known_good_snapshot_only_if_there_is_one() -> R
         assert!(text.contains("not published"), "{text}");
         assert_eq!(text.contains("last known good"), has_snapshot, "{text}");
         plane.publish(Ok(())).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_fleet_page_without_a_token_logs_once_why_it_denies_remote_clients()
+-> Result<(), TestError> {
+    let log = tempfile::NamedTempFile::new()?;
+    let subscriber = tracing_subscriber::fmt().with_writer(log.reopen()?);
+    let _guard = subscriber.finish().set_default();
+    let translate = |(): &(), _: &String, _: &mut SnapshotBuilder| Ok::<_, Infallible>(());
+    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+
+    for address in ["127.0.0.1:0", "0.0.0.0:0"] {
+        let serving = plane.admin().serve(TcpListener::bind(address).await?);
+        assert!(timeout(Duration::ZERO, serving).await.is_err());
+    }
+    let routes = plane.admin().routes();
+    for _ in 0..3 {
+        let request = axum::http::Request::new(axum::body::Body::empty());
+        assert_eq!(routes.clone().oneshot(request).await?.status(), 403);
+    }
+
+    let log = std::fs::read_to_string(log.path())?;
+    for event in ["admits only clients on this machine", "denied a client"] {
+        let lines = Vec::from_iter(log.lines().filter(|line| line.contains(event)));
+        assert!(lines.len() == 1 && lines[0].contains("with_token"), "{log}");
     }
     Ok(())
 }

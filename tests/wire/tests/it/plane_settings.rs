@@ -58,37 +58,35 @@ async fn received(client: &mut Delta) -> Result<Vec<String>, TestError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_checks_deny_three_kinds_of_mistakes_that_pass_by_default() -> Result<(), TestError> {
+async fn the_default_checks_deny_three_kinds_of_mistakes() -> Result<(), TestError> {
     for (mistake, named) in [
         (gateway(service(1), 10, "absent"), "absent"),
         (gateway(service(0), 10, "web"), "connect_timeout"),
         (gateway(service(1), 1, "web"), "VirtualHost"),
     ] {
-        let by_default = builder().start();
-        let checked = builder().with_all_checks(RegexLimit::RAISED).start();
-        for plane in [&by_default, &checked] {
-            plane.publisher().serve_group(&"n".to_owned());
-            plane.publish(gateway(service(1), 10, "web")).await?;
-        }
-        by_default.publish(mistake.clone()).await?;
-        let denial = checked.publish(mistake).await.expect_err(named);
+        let plane = builder().start();
+        plane.publisher().serve_group(&"n".to_owned());
+        plane.publish(gateway(service(1), 10, "web")).await?;
+        let denial = plane.publish(mistake).await.expect_err(named);
         assert!(denial.to_string().contains(named), "{denial}");
     }
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_guard_and_all_checks_replace_each_other() -> Result<(), TestError> {
+async fn all_checks_keep_the_guard_that_the_user_has_set() -> Result<(), TestError> {
     let checked = || builder().with_all_checks(RegexLimit::RAISED);
-    let guarded = |builder: ControlPlaneBuilder<Model, NodeId>, guard: MassDeletionGuard| {
+    let lenient = |builder: ControlPlaneBuilder<Model, NodeId>| {
+        let guard = MassDeletionGuard::default().with_max_percent(100);
         builder.with_publish_loop(|publish_loop| publish_loop.with_mass_deletion_guard(guard))
     };
-    let guard = || MassDeletionGuard::default().with_max_endpoint_percent(50);
-    let checked_last = guarded(builder(), guard()).with_all_checks(RegexLimit::RAISED);
     for (builder, protects_hosts) in [
-        (guarded(checked(), guard()), false),
-        (guarded(checked(), guard().with_hosts_and_chains()), true),
-        (checked_last, true),
+        (checked(), true),
+        (lenient(checked()), false),
+        (
+            lenient(builder()).with_all_checks(RegexLimit::RAISED),
+            false,
+        ),
     ] {
         let plane = builder.start();
         plane.publisher().serve_group(&"n".to_owned());

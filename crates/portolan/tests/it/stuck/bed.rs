@@ -173,7 +173,9 @@ pub(super) fn on_port(plane: &Plane, port: u16) -> Vec<String> {
 }
 
 pub(super) async fn get(routes: &Router, path: &str) -> Value {
-    let request = Request::get(path).body(Body::empty()).unwrap();
+    let client = axum::extract::ConnectInfo(SocketAddr::from(([127, 0, 0, 1], 1)));
+    let request = Request::get(path).extension(client);
+    let request = request.body(Body::empty()).unwrap();
     let response = routes.clone().oneshot(request).await.unwrap();
     let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
     serde_json::from_slice(&body).unwrap()

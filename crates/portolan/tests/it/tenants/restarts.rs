@@ -15,7 +15,7 @@ fn large() -> impl Iterator<Item = String> {
 }
 
 fn guarded() -> Gateway {
-    let guard = MassDeletionGuard::default().with_hosts_and_chains();
+    let guard = MassDeletionGuard::default();
     Gateway::with_guard(false, Some(guard))
 }
 
