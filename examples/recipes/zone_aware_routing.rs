@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use portolan::consistency::schema::RegexLimit;
 use portolan::files::{FieldsExt, json};
 use portolan::prelude::*;
 use portolan::testing::{self, TestEnvoy};
@@ -129,9 +128,7 @@ impl Outcome {
             model.web.entry(zone).or_default().push(backend.address());
             backends.push(backend);
         }
-        let plane = ControlPlane::builder(NodeCluster::default(), translate)
-            .with_all_checks(RegexLimit::RAISED)
-            .start();
+        let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
         plane.publish(model).await?;
         let edit = |bootstrap| in_zone(bootstrap, "a").unwrap();
         let envoy = TestEnvoy::start_with(&plane, build::node("test", "edge"), edit).await?;

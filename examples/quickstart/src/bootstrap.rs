@@ -1,9 +1,7 @@
 //! The Envoy bootstrap for this control plane.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::Duration;
 
-use portolan::build::all_setters::InitialFetchExt;
 use portolan::files::{WriteError, to_yaml};
 use portolan::prelude::*;
 
@@ -14,8 +12,7 @@ pub(crate) const ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALH
 pub(crate) fn yaml(address: SocketAddr) -> Result<String, WriteError> {
     let server = build::static_cluster("control_plane", [address]);
     let node = build::node("quickstart", "quickstart");
-    let bootstrap = build::bootstrap(node, server).with_admin(ADMIN);
-    to_yaml(&bootstrap.with_initial_fetch_timeout(Duration::ZERO))
+    to_yaml(&build::bootstrap(node, server).with_admin(ADMIN))
 }
 
 /// Prints how to start Envoy with the bootstrap.

@@ -11,8 +11,9 @@
 //! closes the xDS streams, then stops the server. An optional argument sets the listen address.
 //!
 //! Portolan serves the router, because `axum::serve` has no HTTP/2 keepalive: a frozen proxy would appear connected
-//! forever and block shutdown. If your routes need WebSockets or `ConnectInfo`, keep `axum::serve` for them and serve
-//! xDS on a dedicated port.
+//! forever and block shutdown. Portolan's server also passes each peer's address on to the discovery services, which
+//! refuse secrets to a client with an unknown address. If your routes need WebSockets or `ConnectInfo`, keep
+//! `axum::serve` for them and serve xDS on a dedicated port.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -57,8 +58,16 @@ async fn add_backend(State(app): State<Arc<App>>, Path(backend): Path<SocketAddr
     }
 }
 
+/// Lists each stream with its node and its peer's address.
 async fn nodes(State(app): State<Arc<App>>) -> String {
-    app.plane.snapshots().groups().join("\n")
+    let mut lines = String::new();
+    for node in app.plane.xds().status().nodes() {
+        for stream in node.streams() {
+            let address = stream.info().peer().address();
+            lines += &format!("{:?} from {address:?}\n", node.id());
+        }
+    }
+    lines
 }
 
 #[tokio::main]

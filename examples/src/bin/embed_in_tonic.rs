@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
 use portolan::tonic::transport::Server;
 
@@ -29,9 +28,8 @@ impl Translator<Web, String> for Gateway {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt::init();
-    let plane = ControlPlane::builder(NodeCluster::default(), Gateway("0.0.0.0:10000".parse()?))
-        .with_all_checks(RegexLimit::ENVOY_DEFAULT) // denies invalid resources
-        .start();
+    let gateway = Gateway("0.0.0.0:10000".parse()?);
+    let plane = ControlPlane::builder(NodeCluster::default(), gateway).start();
     // With a registered group, `publish` checks the model even before a proxy connects.
     plane.publisher().serve_group(&"edge".to_owned());
     // Publish again whenever your data changes.

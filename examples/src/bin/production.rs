@@ -21,7 +21,6 @@ use axum::routing::get;
 use clap::Parser;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use portolan::admin::{Commands, Token};
-use portolan::consistency::Checks;
 use portolan::prelude::*;
 use portolan::steering::{DiskStore, Steering};
 use portolan::translator::Polled;
@@ -131,7 +130,6 @@ fn start(state: &Path) -> Result<ControlPlane<Services, String>, Box<dyn Error>>
     };
     let steering = Steering::builder().with_disk(DiskStore::open(state.join("state.db"))?);
     Ok(ControlPlane::builder(NodeCluster::default(), gateway)
-        .with_checks(Checks::strict())
         .with_steering(steering)
         .start())
 }

@@ -17,7 +17,6 @@ use portolan::consistency::{Checks, Finding, FindingKind, Policy, Report};
 use portolan::core::Snapshot;
 use portolan::core::well_known::CLUSTER;
 use portolan::prelude::*;
-use portolan::resources::EnvoyReferences;
 use portolan::translator::{NoSuchGroup, Outcome, PublishError};
 use portolan_examples::{DemoClient, node};
 use tonic::Status;
@@ -52,9 +51,9 @@ fn translate(fleet: &Fleet, name: &String, out: &mut SnapshotBuilder) -> Result<
     Ok(())
 }
 
-/// Denies snapshots with references to missing resources. Other findings are only reported.
+/// Also denies the removal of a cluster that a route still uses, of which the default checks only warn.
 fn checks() -> Checks {
-    Checks::new(EnvoyReferences::default()).with_policy(FindingKind::Missing, Policy::Deny)
+    Checks::default().with_policy(FindingKind::Missing, Policy::Deny)
 }
 
 #[tokio::main]

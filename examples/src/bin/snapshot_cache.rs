@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use portolan::cache::SnapshotCacheWriter;
+use portolan::consistency::schema::RegexLimit;
 use portolan::{Checks, prelude::*};
 
 /// Replaces all resources of the group `edge`.
@@ -21,7 +22,7 @@ fn set_backend(writer: &SnapshotCacheWriter<String>, backend: &str) -> Result<()
     let snapshot = out.build();
 
     // The cache publishes any snapshot, so check it first.
-    let report = Checks::strict().check(&snapshot);
+    let report = Checks::all(RegexLimit::ENVOY_DEFAULT).check(&snapshot);
     if report.is_denied() {
         return Err(report.to_string().into());
     }

@@ -42,7 +42,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         tokio::spawn(answer_as(id, proxy));
     }
 
-    // A disconnected proxy still uses the old backend. Without a minimum, a wait would not notice it.
+    // A disconnected proxy still uses the old backend. Without their number, a wait would accept one proxy.
     let fleet = WaitScope::all().with_min_nodes(PROXIES.len());
     let publisher = plane.publisher();
 

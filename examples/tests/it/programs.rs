@@ -441,7 +441,8 @@ async fn embed_in_axum() {
     assert!(answer.starts_with("HTTP/1.1 202 "), "{answer}");
     program.expect("client received cluster 127.0.0.1:9001");
     let answer = exchange(address, "GET /nodes", &[], "");
-    assert!(answer.ends_with("\r\n\r\nproxy-1"), "{answer}");
+    let line = "\r\n\r\n\"proxy-1\" from Some(127.0.0.1:";
+    assert!(answer.contains(line), "{answer}");
     let answer = exchange(address, "GET /elsewhere", &[], "");
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
 

@@ -74,7 +74,7 @@ async fn main() -> Result<(), BoxError> {
             canary_percent,
         };
         plane.publish(release).await?;
-        let scope = WaitScope::all().with_min_nodes(1);
+        let scope = WaitScope::all();
         let report = plane.publisher().wait(scope, TIMEOUT).await?;
         if !report.is_accepted() {
             return Err(report.to_string().into());

@@ -37,7 +37,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
 use tokio::time::sleep;
 
@@ -80,9 +79,7 @@ fn start(timeout: Duration) -> ControlPlane<Model, String> {
     let translator = move |model: &Model, _: &String, out: &mut SnapshotBuilder| {
         translate::translate(model, timeout, out)
     };
-    let plane = ControlPlane::builder(NodeCluster::default(), translator)
-        .with_all_checks(RegexLimit::ENVOY_DEFAULT)
-        .start();
+    let plane = ControlPlane::builder(NodeCluster::default(), translator).start();
     // Without a registered group, `publish` accepts any model until a proxy connects.
     plane.publisher().serve_group(&GROUP.to_owned());
     plane

@@ -15,7 +15,9 @@ async fn serve<M>(
         plane.xds().set_ready(false);
         sleep(Duration::from_secs(2)).await;
         // Open streams still receive updates. A slow proxy delays the stop by at most 5 s.
-        let scope = WaitScope::all().without_delayed_removals();
+        let scope = WaitScope::all()
+            .without_delayed_removals()
+            .with_min_nodes(0);
         let _ = plane.publisher().wait(scope, Duration::from_secs(5)).await;
     };
     let server = plane.serve(incoming).with_service(plane.xds().health());
