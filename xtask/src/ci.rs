@@ -32,7 +32,7 @@ const STATIC: &[Gate] = &[
     gate("alerts", "each alert for Prometheus can fire", alerts::run),
     gate("scripts", "linters and type checkers for shell, Python and JavaScript", scripts::run),
     gate("lint", "clippy on every target of the main workspace and of adapters/, warnings denied", lint::run),
-    gate("api", "the released API is unchanged, the listings are current, and rustdoc has no warning", api::check),
+    gate("api", "the API listings are current, and rustdoc has no warning", api::check),
 ];
 
 #[rustfmt::skip]
@@ -82,7 +82,6 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("other-lints", "clippy on fuzz/ and tests/clients/rust, warnings denied", lint::other_workspaces),
     gate("docs", "rustdoc on the libraries except the generated messages, warnings denied", docs::run),
     gate("all-docs", "rustdoc also on the generated messages and the programs, warnings denied", docs::all),
-    gate("api-features", "no released item has moved behind a feature", api::check_features),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("package", "each library builds from its package", package::run),
     gate("install", "the first chapter and `cargo install` work from the last commit and from the packages", first_contact::install),

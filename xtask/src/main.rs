@@ -93,7 +93,6 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
         ["settings", "--bless"] => settings::bless(&workspace),
-        ["api", "--release"] => api::release(&workspace),
         ["page", "--measure"] => page::measure(&workspace),
         ["codegen", "--check"] => codegen::check(&workspace).map(drop),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
@@ -139,10 +138,6 @@ const CHORES: &[(&str, &str)] = &[
     ),
     ("api --bless", "rewrite the listings in docs/internals/api"),
     ("settings --bless", "rewrite docs/reference/settings.md"),
-    (
-        "api --release",
-        "add the present API to the released one, see RELEASING.md",
-    ),
     (
         "publish",
         "publish the crates that the registry lacks, with the options of `cargo publish`",

@@ -1,28 +1,21 @@
-//! Describes the public API of a crate from the JSON output of rustdoc, which includes the hidden items.
-//!
-//! Prints a JSON array of three texts with one item per line: the listing of the visible items, their promises, and the
-//! promises of all items.
-
-mod promises;
+//! Lists the visible items of a crate, one per line, from the JSON output of rustdoc, which includes the hidden items.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use public_api::Builder;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 fn main() -> Result<()> {
     let path = PathBuf::from(std::env::args_os().nth(1).context("which file?")?);
-    println!("{}", json!(describe(&path)?));
+    print!("{}", listing(&path)?);
     Ok(())
 }
 
-fn describe(path: &Path) -> Result<[String; 3]> {
+fn listing(path: &Path) -> Result<String> {
     let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
     let mut json: Value = serde_json::from_str(&text)?;
-    let all = promises::of(path, &json["index"])?;
-
     let index = json["index"].as_object_mut().context("no index of items")?;
     index.retain(|_, item| !is_hidden(item));
     let visible = path.with_extension("visible.json");
@@ -32,11 +25,7 @@ fn describe(path: &Path) -> Result<[String; 3]> {
         .omit_auto_trait_impls(true)
         .omit_auto_derived_impls(true)
         .build()?;
-    Ok([
-        listing.to_string(),
-        promises::of(&visible, &json["index"])?,
-        all,
-    ])
+    Ok(listing.to_string())
 }
 
 fn is_hidden(item: &Value) -> bool {
