@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # The gates `api` and `scripts` read released commits.
+          # The gates `upgrade` and `scripts` read released commits.
           fetch-depth: 0
       - uses: ./.github/actions/toolchain
       - uses: mamba-org/setup-micromamba@v3

@@ -14,6 +14,9 @@ jobs:
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
+        with:
+          # The `upgrade-tests` gate reads the released commit.
+          fetch-depth: 0
       - uses: ./.github/actions/toolchain
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/install nightly

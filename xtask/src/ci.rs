@@ -5,7 +5,7 @@ use crate::{
     adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
     first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
     package, page, program, quick, scripts, settings, sizes, spelling, status, test, test_envoy,
-    traffic, validate_diff, version, words, workflows,
+    traffic, upgrade, validate_diff, version, words, workflows,
 };
 
 /// The gates for each change. No lane needs another one, so the workflow `ci.yml` has a job for each.
@@ -33,6 +33,7 @@ const STATIC: &[Gate] = &[
     gate("scripts", "linters and type checkers for shell, Python and JavaScript", scripts::run),
     gate("lint", "clippy on every target of the main workspace and of adapters/, warnings denied", lint::run),
     gate("api", "the API listings are current, and rustdoc has no warning", api::check),
+    gate("upgrade", "the programs and names in the last release's docs still work, or have an upgrade step", upgrade::run),
 ];
 
 #[rustfmt::skip]
@@ -82,6 +83,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("other-lints", "clippy on fuzz/ and tests/clients/rust, warnings denied", lint::other_workspaces),
     gate("docs", "rustdoc on the libraries except the generated messages, warnings denied", docs::run),
     gate("all-docs", "rustdoc also on the generated messages and the programs, warnings denied", docs::all),
+    gate("upgrade-tests", "the tests of the last release's examples pass after the upgrade steps", upgrade::tests),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("package", "each library builds from its package", package::run),
     gate("install", "the first chapter and `cargo install` work from the last commit and from the packages", first_contact::install),

@@ -10,7 +10,7 @@ use crate::{adapters, tools};
 pub(crate) const OTHER_WORKSPACES: [&str; 2] = ["fuzz", "tests/clients/rust"];
 
 /// Unlike `--all-targets`, these do not compile a library or binary with `test = false` a second time.
-const TARGETS: [&str; 4] = ["--lib", "--bins", "--tests", "--examples"];
+pub(crate) const TARGETS: [&str; 4] = ["--lib", "--bins", "--tests", "--examples"];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     tools::require(workspace, "protoc")?;

@@ -47,6 +47,7 @@ mod tier;
 mod tools;
 mod traffic;
 mod unbuilt_tests;
+mod upgrade;
 mod validate_diff;
 mod version;
 mod words;
@@ -93,6 +94,8 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["codegen"] => codegen::write(&workspace),
         ["api", "--bless"] => api::bless(&workspace),
         ["settings", "--bless"] => settings::bless(&workspace),
+        ["upgrade", "--edit"] => upgrade::edit(&workspace),
+        ["upgrade", "--save", step] => upgrade::save(&workspace, step),
         ["page", "--measure"] => page::measure(&workspace),
         ["codegen", "--check"] => codegen::check(&workspace).map(drop),
         ["attack", rest @ ..] if !rest.is_empty() => attack::run_with(&workspace, rest),
@@ -138,6 +141,14 @@ const CHORES: &[(&str, &str)] = &[
     ),
     ("api --bless", "rewrite the listings in docs/internals/api"),
     ("settings --bless", "rewrite docs/reference/settings.md"),
+    (
+        "upgrade --edit",
+        "write the last release's docs and examples to target/upgrade, with upgrade.patch applied",
+    ),
+    (
+        "upgrade --save STEP",
+        "append your edits in target/upgrade to upgrade.patch; STEP quotes the upgrade step",
+    ),
     (
         "publish",
         "publish the crates that the registry lacks, with the options of `cargo publish`",

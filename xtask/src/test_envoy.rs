@@ -1,6 +1,7 @@
 //! Gates: the tests that use `TestEnvoy`. They are marked `#[ignore]`, so that a plain `cargo test` needs no Envoy.
 
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::Result;
 
@@ -30,6 +31,13 @@ fn run_with(workspace: &Workspace, envoy: &Path) -> Result<String> {
     cargo
         .args(TARGETS)
         .args(["--", "--include-ignored", "--test-threads=6"]);
+    select_envoy(&mut cargo, envoy)?;
+    succeed(&mut cargo)?;
+    Ok(format!("{} suites", TARGETS.len()))
+}
+
+/// Makes the tests of a `cargo test` start this Envoy.
+pub(crate) fn select_envoy(cargo: &mut Command, envoy: &Path) -> Result<()> {
     // Cargo runs each test in its package's directory.
     let has_directory = envoy.components().count() > 1;
     if has_directory {
@@ -37,6 +45,5 @@ fn run_with(workspace: &Workspace, envoy: &Path) -> Result<String> {
     } else {
         cargo.env("ENVOY_BIN", envoy);
     }
-    succeed(&mut cargo)?;
-    Ok(format!("{} suites", TARGETS.len()))
+    Ok(())
 }

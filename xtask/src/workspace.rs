@@ -1,8 +1,8 @@
 //! The repository, and commands that run in its root directory.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 
@@ -20,6 +20,18 @@ impl Workspace {
         Ok(Self {
             root: root.to_owned(),
         })
+    }
+
+    /// Another git repository in a directory of this one.
+    pub(crate) fn nested(&self, relative: &str) -> Self {
+        Self {
+            root: self.path(relative),
+        }
+    }
+
+    pub(crate) fn read(&self, relative: &str) -> Result<String> {
+        let path = self.path(relative);
+        fs::read_to_string(&path).with_context(|| path.display().to_string())
     }
 
     pub(crate) fn path(&self, relative: &str) -> PathBuf {
