@@ -1,5 +1,5 @@
-//! The released routes exist, and their JSON has the released names and types. Lines can be added to `released.txt`, but not
-//! changed.
+//! The released routes exist, and their JSON has the released names and types. Changing a documented line of
+//! `released.txt` needs an upgrade step.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The command accepts all released flags, with their defaults. Lines can be added here, but not changed.
+//! The command accepts all released flags, with their defaults. Changing a line needs an upgrade step.
 
 use std::process::Command;
 

@@ -1,4 +1,5 @@
-//! The JSON of `portolan plan` has the released names and types. Lines can be added to `released_plan.txt`, but not changed.
+//! The JSON of `portolan plan` has the released names and types. Changing a documented line of `released_plan.txt` needs an
+//! upgrade step.
 
 use std::collections::BTreeSet;
 use std::fs;

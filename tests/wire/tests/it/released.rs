@@ -1,4 +1,4 @@
-//! The released metrics, REST routes and flags of the testbed exist. Lines can be added to these lists, but not changed.
+//! The released metrics, REST routes and flags of the testbed exist. Changing a documented one needs an upgrade step.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
