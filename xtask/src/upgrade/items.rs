@@ -127,12 +127,19 @@ impl Items {
     }
 
     pub(super) fn add_messages(&mut self, source: &str) {
-        for line in source.lines() {
-            if let Some(declaration) = line.trim_start().strip_prefix("pub ")
+        for line in source.lines().map(str::trim_start) {
+            if let Some(declaration) = line.strip_prefix("pub ")
                 && let Some((field, _)) = declaration.trim_start_matches("r#").split_once(':')
                 && field.chars().all(page::is_in_identifier)
             {
                 self.envoy_fields.insert(field.to_owned());
+            }
+            // prost generates a variant for each field of a `oneof`.
+            if let Some((variant, _)) = line.split_once('(')
+                && variant.starts_with(char::is_uppercase)
+                && variant.chars().all(page::is_in_identifier)
+            {
+                self.envoy_fields.insert(snake_case(variant));
             }
         }
     }
@@ -144,6 +151,17 @@ impl Items {
             owner: owner.to_owned(),
         });
     }
+}
+
+fn snake_case(variant: &str) -> String {
+    let mut name = String::new();
+    for character in variant.chars() {
+        if character.is_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.push(character.to_ascii_lowercase());
+    }
+    name
 }
 
 /// The name under which `portolan` re-exports a crate: `portolan_files` is `portolan::files`.
@@ -214,5 +232,6 @@ mod tests {
             assert!(items.all.iter().any(is_meant), "{kind:?} {name}");
         }
         assert!(items.envoy_fields.contains("connect_timeout"));
+        assert!(items.envoy_fields.contains("direct_response"));
     }
 }
