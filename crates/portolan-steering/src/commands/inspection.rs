@@ -3,7 +3,7 @@
 use portolan_core::{Name, Snapshot};
 
 use super::Steering;
-use crate::archive::PastUpdate;
+use crate::archive::{ModelChange, PastUpdate};
 use crate::configuration::ConfigId;
 use crate::registry::recorded::RecordedGroup;
 use crate::status::hold::HeldGroup;
@@ -38,7 +38,10 @@ impl Steering {
         for driver in self.groups.all() {
             let group = driver.group();
             let holds = group.holds("");
-            if holds.is_empty() || group.archive.model().is_none() {
+            let Some(model) = group.archive.model() else {
+                continue;
+            };
+            if holds.is_empty() {
                 continue;
             }
             let cohort = group
@@ -48,11 +51,22 @@ impl Steering {
                 && group.shares_rollout(&view);
             held.push(HeldGroup {
                 name: driver.name.clone(),
+                model: model.id,
                 causes: holds.iter().map(|hold| hold.cause).collect(),
                 is_shared: is_in_running_cohort || group.decisions().failed_in().is_some(),
             });
         }
         held
+    }
+
+    /// The changes of a group's configuration in its source, oldest first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn model_changes(&self, group: &str) -> Vec<ModelChange> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| {
+            driver.group().archive.model_changes.0.clone()
+        })
     }
 
     /// The changes of the types that are no part of a configuration, oldest first.

@@ -1,5 +1,7 @@
 use std::time::SystemTime;
 
+use crate::configuration::ConfigId;
+
 /// A reason why nodes do not get the newest model, or a warning about steering. See [`Steering::holds`](crate::Steering::holds).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -20,6 +22,8 @@ pub struct Hold {
 pub struct HeldGroup {
     /// The name of the group.
     pub name: String,
+    /// The configuration of its newest model.
+    pub model: ConfigId,
     /// The causes of its holds.
     pub causes: Vec<HoldCause>,
     /// Whether it waits in a shared rollout, or is rolled back by the failure of one.
