@@ -25,6 +25,7 @@ pub struct EndedStream {
     ended: SystemTime,
     /// See [`OversizedFailures::failing_since`].
     failing_since: Option<SystemTime>,
+    pub(super) outdated_since: Option<SystemTime>,
     code: Code,
     reason: Box<str>,
 }
@@ -43,6 +44,7 @@ impl EndedStream {
             opened,
             ended: SystemTime::now(),
             failing_since: None,
+            outdated_since: None,
             code: reason.status().code(),
             reason: cut(&reason.to_string(), MAX_TEXT).into(),
         }
@@ -83,6 +85,13 @@ impl EndedStream {
     #[must_use]
     pub fn disconnected_since(&self) -> SystemTime {
         self.failing_since.unwrap_or(self.ended)
+    }
+
+    /// Since when the client had lacked a publication at the end of the stream, because it had not answered or had NACKed it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outdated_since(&self) -> Option<SystemTime> {
+        self.outdated_since
     }
 
     /// The status that the client received, unless it had disconnected.
