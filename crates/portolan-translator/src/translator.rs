@@ -27,6 +27,14 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 #[expect(clippy::exhaustive_structs, reason = "only the command creates it")]
 pub struct Withheld(pub String);
 
+/// The error of a translator for a group that its source does not have. It is reported like [`NoSuchGroup`], but does not end the
+/// group, because the source of this replica may only lag.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[expect(clippy::exhaustive_structs, reason = "only the command creates it")]
+pub struct UnknownGroup(pub String);
+
 /// A translator builds the resources of one node group from your data. `M` is the type of that data, the *model*, and `G` is the key
 /// of a group.
 ///
