@@ -14,7 +14,7 @@ use super::fleet::{NamedReason, NoteJson};
 pub struct HistoryJson {
     pub name: String,
     pub steered: bool,
-    /// Newest first. There is at least one.
+    /// One for each change, newest first. There is at least one.
     pub entries: Vec<ConfigurationJson>,
     /// The default target of a rollback.
     pub previous: Option<ConfigId>,
@@ -44,7 +44,12 @@ pub struct ConfigurationJson {
     /// `None` without steering.
     pub reached: Option<Reach>,
     pub omitted: usize,
-    /// Compared with the next older entry.
+    /// Whether a newer entry has the same configuration. Only that entry has its roles and its nodes.
+    #[serde(default)]
+    pub repeated: bool,
+    /// The configuration that this one replaced, if it is stored.
+    pub replaced: Option<ConfigId>,
+    /// Compared with `replaced`.
     pub changes: Option<ChangeCounts>,
     /// The first of these changes, such as `changed listener ingress`.
     #[serde(default)]

@@ -91,6 +91,9 @@ pub struct NodeJson<'a> {
     /// Whether the server denied the last stream of a disconnected node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denied: bool,
+    /// Whether a disconnected node lacked a change when it left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub left_behind: bool,
     /// The newest publication of the group that the client ACKed on all of its streams.
     pub publication: Option<u64>,
     #[serde(with = "crate::time")]
@@ -99,12 +102,21 @@ pub struct NodeJson<'a> {
     pub assigned: Option<AssignmentJson>,
 }
 
+impl NodeJson<'_> {
+    /// Whether the node is disconnected, and was probably not just stopped.
+    #[must_use]
+    pub fn is_stranded(&self) -> bool {
+        self.denied || self.left_behind
+    }
+}
+
 /// The place of a node in a list, the most urgent first. `page/fleet.js` has the same order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Attention {
     Nacking,
     BehindForLong,
-    Denied,
+    /// Disconnected, and denied or left behind.
+    Stranded,
     Updating,
     Canary,
     Latest,
@@ -118,7 +130,7 @@ impl Attention {
     pub fn of(
         state: NodeState,
         age: Duration,
-        is_denied: bool,
+        is_stranded: bool,
         assigned: Option<&AssignmentJson>,
     ) -> Self {
         let is_canary = assigned.is_some_and(|assigned| assigned.role == NodeRole::Canary);
@@ -126,7 +138,7 @@ impl Attention {
             NodeState::Nacking => Self::Nacking,
             NodeState::Behind if age > PATIENCE => Self::BehindForLong,
             NodeState::Behind => Self::Updating,
-            NodeState::Disconnected if is_denied => Self::Denied,
+            NodeState::Disconnected if is_stranded => Self::Stranded,
             NodeState::Disconnected => Self::Disconnected,
             NodeState::Latest if is_canary => Self::Canary,
             NodeState::Latest => Self::Latest,

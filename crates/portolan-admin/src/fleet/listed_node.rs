@@ -1,6 +1,7 @@
 //! The entry of a node in the list of the fleet.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::ResourceTypes;
@@ -18,6 +19,11 @@ use crate::type_names::type_name;
 /// Keep this equal to `MEMORY` in `delivery_tracker/departures.rs` of `portolan-translator`, which counts disconnected nodes for a part.
 const MEMORY: Duration = Duration::from_secs(600);
 
+/// A node is left behind if it had lacked a change for this long when it left. A pod that stops often misses the update of its last moment.
+const MIN_LAG: Duration = Duration::from_secs(2);
+/// The streams of a node that end within this time belong to one disconnect.
+const SAME_DISCONNECT: Duration = Duration::from_secs(1);
+
 /// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.
 #[derive(Debug)]
 pub(super) struct ListedNode {
@@ -28,7 +34,7 @@ pub(super) struct ListedNode {
     pub(super) assigned: Option<AssignmentJson>,
     pub(super) state: NodeState,
     pub(super) since: SystemTime,
-    pub(super) is_denied: bool,
+    pub(super) is_stranded: bool,
     pub(super) delayed_removal: Option<Box<Note>>,
     pub(super) delayed_listeners: Box<[String]>,
     pub(super) listener_nack: Option<Box<ListenerNack>>,
@@ -41,20 +47,39 @@ impl ListedNode {
     pub(super) fn of_ended_streams(xds: &XdsServer, now: SystemTime) -> Vec<Self> {
         let mut ended = xds.status().all_ended_streams();
         ended.retain(|stream| now.duration_since(stream.ended()).unwrap_or_default() < MEMORY);
-        ended.iter().map(Self::of_ended).collect()
+        // Without ADS, the last stream of a node need not be the one that lacked the change.
+        let mut left_behind_at = HashMap::new();
+        let mut entries = Vec::new();
+        for stream in &ended {
+            let lasted = |since| stream.ended().duration_since(since).unwrap_or_default();
+            if stream
+                .outdated_since()
+                .is_some_and(|since| lasted(since) >= MIN_LAG)
+            {
+                left_behind_at.insert(stream.node(), stream.ended());
+            }
+            let is_left_behind = left_behind_at
+                .get(stream.node())
+                .is_some_and(|at| lasted(*at) < SAME_DISCONNECT);
+            entries.push(Self::encode(NodeJson {
+                left_behind: is_left_behind,
+                ..Self::fields_of_ended(stream)
+            }));
+        }
+        entries
     }
 
     fn encode(fields: NodeJson<'_>) -> Self {
         let mut json = Vec::with_capacity(256);
         serde_json::to_writer(&mut json, &fields).expect("maps have keys of text");
         Self {
+            is_stranded: fields.is_stranded(),
             id: fields.id.into(),
             replica: fields.replica,
             group: fields.description.group.map(Into::into),
             assigned: fields.assigned,
             state: fields.verdict.state,
             since: fields.verdict.since,
-            is_denied: fields.denied,
             delayed_removal: None,
             delayed_listeners: Box::default(),
             listener_nack: None,
@@ -96,6 +121,7 @@ impl ListedNode {
             types: node.types().count(),
             late,
             denied: false,
+            left_behind: false,
             publication: publication(node),
             connected_at: connected.min().expect("a connected node has a stream"),
             assigned: None,
@@ -106,8 +132,8 @@ impl ListedNode {
         listed
     }
 
-    fn of_ended(stream: &EndedStream) -> Self {
-        Self::encode(NodeJson {
+    fn fields_of_ended(stream: &EndedStream) -> NodeJson<'_> {
+        NodeJson {
             id: stream.node().into(),
             replica: None,
             description: NodeDescription::of_ended(stream),
@@ -118,10 +144,11 @@ impl ListedNode {
                 stream.code(),
                 Code::PermissionDenied | Code::Unauthenticated
             ),
+            left_behind: false,
             publication: None,
             connected_at: stream.opened(),
             assigned: None,
-        })
+        }
     }
 }
 

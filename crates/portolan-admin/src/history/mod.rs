@@ -12,6 +12,7 @@ mod drains;
 mod explain;
 mod fields;
 mod kept;
+mod listing;
 mod nodes;
 mod previous;
 mod tree;
@@ -27,9 +28,10 @@ use axum::routing::get;
 use http::Uri;
 use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
-use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Reception, Steering};
+use portolan_steering::{
+    ConfigId, GroupStatus, ModelChange, QuarantineStatus, Reception, Steering,
+};
 
-use self::difference::ChangedResource;
 pub(crate) use self::difference::Types;
 pub use self::drains::drains_between;
 pub(crate) use self::drains::{DrainedListener, delayed_listeners, drained_listeners};
@@ -37,9 +39,7 @@ pub use self::fields::fields_between;
 use self::nodes::GroupNodes;
 pub(crate) use self::updates::is_configuration;
 use self::updates::{describe_updates, published_updates, steered_updates};
-use crate::api::{
-    ChangeCounts, ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach,
-};
+use crate::api::{ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach};
 use crate::blocking::Blocking;
 use crate::fleet::Fleet;
 use crate::groups::{GroupStore, label};
@@ -49,8 +49,6 @@ use crate::reply::{Json, Problem};
 
 /// The number of digits from which the start of an id names an entry.
 const MIN_PREFIX: usize = 4;
-/// The number of changed resources that an entry names.
-const MAX_NAMED: usize = 2;
 
 /// The places that store configurations. Steering also has those that no node got, and keeps them over a restart.
 #[derive(Clone, Debug)]
@@ -110,7 +108,12 @@ impl Histories {
             .steering
             .as_ref()
             .map(|steering| steering.kept_configs(group));
+        let changes = match steering {
+            Some(steering) if steered.is_some() => steering.model_changes(group),
+            _ => listing::published_changes(&published),
+        };
         let history = History {
+            changes,
             kept: kept.unwrap_or_default(),
             name: group.to_owned(),
             receptions,
@@ -132,7 +135,10 @@ impl Histories {
 pub(crate) struct History {
     name: String,
     steered: bool,
+    /// Each configuration once.
     entries: Vec<Entry>,
+    /// Oldest first.
+    changes: Vec<ModelChange>,
     /// See [`Steering::kept_configs`].
     kept: BTreeMap<Option<ConfigId>, usize>,
     /// Also of the configurations whose content only other replicas have. Empty without steering.
@@ -183,9 +189,17 @@ impl History {
         {
             return Err(self.lacks_content(id));
         }
+        let mut meant = Vec::from_iter(self.entries.iter().filter(is_meant));
+        if meant.is_empty() {
+            meant.extend(
+                self.entries
+                    .iter()
+                    .filter(|entry| self.had_label(entry, name)),
+            );
+        }
         let name = portolan_core::LogLimit::cut(name);
         let group = &self.name;
-        match self.entries.iter().filter(is_meant).collect::<Vec<_>>()[..] {
+        match meant[..] {
             [entry] => Ok(entry),
             [] => Err(Problem::not_found(format!(
                 "the history of group {group:?} on this replica has no configuration with the id or label {name:?}"
@@ -195,6 +209,17 @@ impl History {
                 first.json.id, second.json.id
             ))),
         }
+    }
+
+    fn entry(&self, id: ConfigId) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.json.id == id)
+    }
+
+    /// A configuration that returns can have another label each time.
+    fn had_label(&self, entry: &Entry, label: &str) -> bool {
+        let mut changes = self.changes.iter();
+        changes
+            .any(|change| change.config == entry.json.id && change.label.as_deref() == Some(label))
     }
 
     pub(crate) fn model(&self) -> &Entry {
@@ -257,6 +282,8 @@ impl Entry {
                 first_changes: Vec::new(),
                 nodes: None,
                 was_nacked: reception.is_some_and(|reception| reception.has_nack),
+                repeated: false,
+                replaced: None,
                 changes: None,
             };
             Some(Self {
@@ -270,20 +297,18 @@ impl Entry {
         entries.collect()
     }
 
-    /// Like steering, lists a configuration that returned once, with its first label.
+    /// Like steering, has one entry for a configuration that returned.
     fn all_published(group: &str, published: &[PastPublication]) -> Vec<Self> {
         let mut entries = Vec::<Self>::new();
         for (age, past) in published.iter().rev().enumerate() {
             let id = ConfigId::of(past.snapshot());
-            let label = label(past.snapshot());
-            if let Some(later) = entries.iter_mut().find(|entry| entry.json.id == id) {
-                later.json.label = label.or_else(|| later.json.label.take());
+            if entries.iter().any(|entry| entry.json.id == id) {
                 continue;
             }
             let json = ConfigurationJson {
                 id,
                 since: past.published().unwrap_or(SystemTime::UNIX_EPOCH),
-                label,
+                label: label(past.snapshot()),
                 publication: Some(past.generation().get()),
                 model: age == 0,
                 served: age == 0,
@@ -295,6 +320,8 @@ impl Entry {
                 first_changes: Vec::new(),
                 nodes: None,
                 was_nacked: false,
+                repeated: false,
+                replaced: None,
                 changes: None,
             };
             entries.push(Self {
@@ -386,21 +413,6 @@ async fn list(
     let blocking = histories.blocking.clone();
     let read = move || {
         let history = histories.of(&name)?;
-        let entries = history.entries.iter().enumerate().map(|(at, new)| {
-            let mut json = new.json.clone();
-            json.nodes = Some(nodes.of(json.id));
-            if let Some(old) = history.entries.get(at + 1) {
-                let types = Types::Configuration(new.steering.as_ref());
-                let changes = difference::changes(&old.snapshot, &new.snapshot, types);
-                json.changes = Some(ChangeCounts::of(&changes));
-                json.first_changes = changes
-                    .iter()
-                    .take(MAX_NAMED)
-                    .map(ChangedResource::title)
-                    .collect();
-            }
-            json
-        });
         let updates = match histories.steering.filter(|_| history.steered) {
             Some(steering) => steered_updates(&steering.updates(&name)),
             None => {
@@ -410,7 +422,7 @@ async fn list(
         };
         Ok(Json(HistoryJson {
             steered: history.steered,
-            entries: entries.collect(),
+            entries: history.listing(&nodes),
             previous: history.previous().ok().map(|entry| entry.json.id),
             updates,
             uncounted_replicas: nodes.uncounted_replicas,

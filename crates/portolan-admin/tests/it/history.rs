@@ -57,8 +57,35 @@ async fn changes_of_endpoints_neither_push_out_nor_relabel_a_configuration() {
     publish(&bed, "edge", "revert", 1, 11);
     assert_eq!(
         labels(&bed.json("/api/v1/groups/edge/history").await),
-        ["good", "bad"]
+        ["revert", "bad", "good"]
     );
+}
+
+#[tokio::test]
+async fn a_configuration_that_returns_is_listed_for_each_change() {
+    let bed = Bed::new();
+    for (label, timeout) in [("b", 2), ("c", 3), ("revert", 2)] {
+        publish(&bed, "edge", label, timeout, 1);
+    }
+    let history = bed.json("/api/v1/groups/edge/history").await;
+    let [revert, c, b] = &history["entries"].as_array().unwrap()[..] else {
+        panic!("{history}");
+    };
+    assert_eq!(revert["id"], b["id"]);
+    assert_eq!(
+        [&revert["replaced"], &c["replaced"], &b["replaced"]],
+        [&c["id"], &b["id"], &Value::Null]
+    );
+    assert_eq!([&revert["served"], &revert["repeated"]], [true, false]);
+    assert_eq!([&b["served"], &b["repeated"]], [false, true]);
+    for label in ["b", "revert"] {
+        let diff = bed
+            .json(&format!(
+                "/api/v1/groups/edge/history/diff?from={label}&to=c"
+            ))
+            .await;
+        assert_eq!(diff["from"], b["id"], "{label}");
+    }
 }
 
 #[tokio::test]

@@ -119,7 +119,11 @@ fn state(entry: &ConfigurationJson, history: &HistoryJson) -> String {
             is_past && entry.reached == Some(Reach::Some),
             "reached only some nodes",
         ),
-        (history.previous == Some(entry.id), "previous"),
+        (
+            history.previous == Some(entry.id) && !entry.repeated,
+            "previous",
+        ),
+        (entry.repeated, "repeated above"),
         (entry.omitted > 0, "secrets not stored"),
     ];
     let states = states

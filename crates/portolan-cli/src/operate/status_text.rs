@@ -169,7 +169,12 @@ fn describe_nodes(status: &FleetOverview, max: usize, now: SystemTime, lines: &m
     let mut nodes = Vec::new();
     for node in &status.fleet.nodes {
         let age = status.age(node);
-        let attention = Attention::of(node.verdict.state, age, node.denied, node.assigned.as_ref());
+        let attention = Attention::of(
+            node.verdict.state,
+            age,
+            node.is_stranded(),
+            node.assigned.as_ref(),
+        );
         if is_long || attention != Attention::Latest {
             nodes.push((attention, node));
         }
