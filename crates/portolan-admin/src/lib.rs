@@ -40,6 +40,7 @@ mod read_access;
 mod replica;
 mod reply;
 mod secret_summary;
+mod sign_in;
 mod steering;
 mod time;
 mod token;

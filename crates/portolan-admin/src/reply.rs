@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use axum::Extension;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use portolan_core::LogLimit;
@@ -35,6 +36,10 @@ fn date() -> HeaderValue {
     let now = httpdate::fmt_http_date(SystemTime::now());
     HeaderValue::try_from(now).expect("a date is ASCII")
 }
+
+/// The text of a [`Problem`], in the extensions of its response.
+#[derive(Clone, Debug)]
+pub(crate) struct ErrorText(pub(crate) String);
 
 /// A request that cannot be answered.
 #[derive(Debug)]
@@ -120,6 +125,7 @@ impl IntoResponse for Problem {
         }
         (
             self.status,
+            Extension(ErrorText(self.text.clone())),
             Json(Body {
                 error: self.text,
                 code: self.code,
