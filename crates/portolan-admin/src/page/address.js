@@ -8,6 +8,7 @@ const PARAMETERS = [
   "to",
   "older",
   "newer",
+  "at",
   "node",
   "state",
   "replica",

@@ -1,13 +1,10 @@
 // Command lines to copy. The page itself cannot give a command, so no other page can do so through it.
 
+import { read } from "./documents.js";
 import { h } from "./dom.js";
-import { get } from "./service.js";
 
 /** Stands for a group name that is not safe to paste. */
 const PLACEHOLDER = "GROUP";
-
-/** @type {Promise<unknown> | null} */
-let asked = null;
 
 document.addEventListener("click", ({ target }) => {
   const code = target instanceof Element && target.closest(".command")?.querySelector("code");
@@ -18,22 +15,22 @@ document.addEventListener("click", ({ target }) => {
 });
 
 /**
- * The command line for a subcommand of `portolan` that changes something. It is hidden while the command routes are off.
+ * The command line for a subcommand of `portolan` that changes something. `null` while the command routes are off.
  * @param {string} subcommand
  * @param {Record<string, string | true>} flags
  * @param {string[]} operands
  */
 export function action(subcommand, flags, ...operands) {
-  asked ??= get("api/v1/commands", undefined).then(
-    ({ enabled }) => document.body.classList.add(enabled ? "has-commands" : "lacks-commands"),
-    () => (asked = null),
-  );
+  if (!areCommandsOn()) return null;
   const line =
     commandLine(subcommand, flags, ...operands) ??
     withPlaceholder(commandLine(subcommand, flags, PLACEHOLDER));
   line?.classList.add("action");
   return line;
 }
+
+/** @returns {boolean | undefined} `undefined` until it is known. */
+const areCommandsOn = () => read("api/v1/commands").data?.enabled;
 
 /**
  * A command line, or `null` if a client has chosen a name that is not safe to paste into every shell.
@@ -48,7 +45,7 @@ export function commandLine(subcommand, flags, ...operands) {
 }
 
 /**
- * A command line with its purpose. Both are hidden together.
+ * A command line with its purpose, or nothing without a command line.
  * @param {string} purpose
  * @param {HTMLElement | null} line
  */
@@ -67,10 +64,10 @@ export const rollbackStep = (purpose, to, group) => [
   noTokenHint(),
 ];
 
-/** It is visible only after an `action` has found the command routes off. */
 export const noTokenHint = () =>
+  areCommandsOn() === false &&
   h(
-    "p.step.commands-off",
+    "p.step",
     "A rollback is not available, because this server has no command token (--command-token-file).",
   );
 

@@ -1,7 +1,9 @@
 // The difference between two configurations: the changed fields, and their effect on requests and connections.
 
+import { placeholder, readCostly } from "./documents.js";
 import { h } from "./dom.js";
 import { changedRequests } from "./explain.js";
+import { historyPath } from "./history.js";
 import { breakable, count } from "./text.js";
 
 /**
@@ -23,7 +25,7 @@ const MAX_LISTED = 30;
 const MAX_INLINE = 40;
 
 /** @param {Difference} data */
-export function changeList(data) {
+function changeList(data) {
   if (data.changes.length === 0) return h("p.empty", "No resource differs.");
   const more = data.changes.length + data.omitted - MAX_LISTED;
   return [
@@ -72,8 +74,31 @@ function drains({ drains, omitted_drains }) {
 }
 
 /**
- * The parameter for a difference without quarantined changes. The server ignores its value, which reloads the difference
- * when the quarantine grows or ends.
- * @param {{ quarantine: object[] }} steering
+ * Shows the difference at a path.
+ * @param {string} path
  */
-export const asSent = ({ quarantine }) => `&as_sent=${quarantine.length}`;
+export function showDifference(path) {
+  const difference = readCostly(path);
+  /** @type {Difference | null} */
+  const data = difference.data;
+  if (!data) return h("p.empty", placeholder("The difference", difference));
+  return [
+    changeList(data),
+    data.also_changed && h("p.empty", `Also changed: ${data.also_changed}.`),
+  ];
+}
+
+/**
+ * @param {string} group
+ * @param {string} from
+ * @param {string} to
+ */
+export const differencePath = (group, from, to) => `${historyPath(group)}/diff?from=${from}&to=${to}`;
+
+/**
+ * The difference that the release of a rollback would send, which lacks the quarantined changes. The server ignores the value
+ * of `as_sent`. It gives the difference another path when the quarantine grows or ends.
+ * @param {{ name: string, served: string, model: string, quarantine: object[] }} steering
+ */
+export const releasePath = ({ name, served, model, quarantine }) =>
+  `${differencePath(name, served, model)}&as_sent=${quarantine.length}`;

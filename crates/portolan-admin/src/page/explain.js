@@ -1,7 +1,7 @@
 // A form that shows what the Envoys of a group do with a request, and the requests that a difference affects.
 
+import { read } from "./documents.js";
 import { h } from "./dom.js";
-import { Document } from "./service.js";
 import { breakable } from "./text.js";
 
 /** @typedef {{ label: string, code?: string, text: string }} Step */
@@ -14,8 +14,8 @@ import { breakable } from "./text.js";
 const MAX_SKIPPED = 20;
 const MAX_CHANGES = 20;
 
-const answer = new Document(() => redraw());
-let redraw = () => {};
+/** @type {string | null} The path of the submitted request. */
+let question = null;
 let group = "";
 
 /**
@@ -23,8 +23,7 @@ let group = "";
  * @param {HTMLElement} page
  * @param {() => void} changed draws the group again
  */
-export function followExplain(page, changed) {
-  redraw = changed;
+export function listenToExplain(page, changed) {
   page.addEventListener("submit", (event) => {
     if (!(event.target instanceof HTMLFormElement) || !event.target.matches("form.explain")) return;
     event.preventDefault();
@@ -34,7 +33,8 @@ export function followExplain(page, changed) {
       const lines = String(text).split("\n");
       for (const line of lines.filter((line) => line.trim())) query.append(name, line.trim());
     }
-    answer.load(`${path(group)}?${query}`);
+    question = `${path(group)}?${query}`;
+    changed();
   });
 }
 
@@ -42,17 +42,17 @@ export function followExplain(page, changed) {
 const path = (name) => `api/v1/groups/${encodeURIComponent(name)}/explain`;
 
 /**
- * The form for a group, and its last answer.
+ * The form for a group, and the current answer to its last request.
  * @param {string} name
  */
 export function explainSection(name) {
   // The form is empty after a visit to another tab, so an earlier answer would have no question.
-  if (name !== group || !document.querySelector("form.explain")) answer.load(null);
+  if (name !== group || !document.querySelector("form.explain")) question = null;
   group = name;
   /** @type {(tag: string, name: string, label: string, more: object) => HTMLElement} */
   const field = (tag, name, label, more) =>
     h("label", label, h(tag, { name, spellcheck: "false", ...more }));
-  const error = /** @type {Error | null} */ (answer.error);
+  const { data, error } = read(question);
   return h(
     "section",
     { "data-key": `explain ${name}` },
@@ -64,7 +64,7 @@ export function explainSection(name) {
       field("input", "connect_to", "Listener", { placeholder: ":::8443" }),
       h("button", "Explain"),
     ),
-    error ? h("p.empty", error.message) : answer.data && steps(answer.data),
+    error ? h("p.empty", error.message) : data && steps(data),
   );
 }
 
@@ -82,7 +82,7 @@ function steps({ steps, caveat }) {
       rows.map(({ label, text }) => h("div", h("dt", label), h("dd", text))),
     ),
     hidden > 0 &&
-      h("p.empty", `${hidden} more skipped routes in `, h("a", { href: answer.path }, "JSON")),
+      h("p.empty", `${hidden} more skipped routes in `, h("a", { href: question }, "JSON")),
   ];
 }
 

@@ -13,6 +13,7 @@ const PATIENCE = 30_000;
 export const STATES = new Map([
   ["nacking", "NACK"],
   ["behind", "Behind"],
+  ["left", "Left behind"],
   ["updating", "Updating"],
   ["canary", "Canary"],
   ["rolled_back", "Rolled back"],
@@ -38,6 +39,7 @@ export function prepare(nodes, replica) {
     node.replica ??= replica;
     node.group ??= "";
     node.reason ??= assignment(node.assigned);
+    if (node.left_behind) node.reason = `left without a change; ${node.reason}`;
     if (node.state === "nacking") node.reason = tidyNack(node.reason);
     node.start = node.state === "latest" ? 0 : Date.parse(node.since);
     node.order = orderOf(node.id);
@@ -71,6 +73,7 @@ export function sort(nodes, now) {
     node.state =
       node.reported === "behind" && now - node.start < PATIENCE ? "updating" : node.reported;
     node.shown = (node.state === "latest" && node.assigned?.role) || node.state;
+    if (node.left_behind) node.shown = "left";
     node.rank = node.denied ? DENIED_RANK : (RANKS.get(node.shown) ?? 0);
   }
   return nodes.sort(
@@ -86,12 +89,14 @@ export function sort(nodes, now) {
  * become `behind` since.
  */
 export function summarize(nodes, summary) {
-  const { earlier, canaries, nacking, disconnected } = summary;
+  const { earlier, canaries, nacking } = summary;
+  const left = nodes.filter((node) => node.left_behind).length;
+  const disconnected = summary.disconnected - left;
   const latest = summary.latest - earlier - canaries;
   const listed = nodes.filter((node) => node.state === "behind").length;
   const behind = Math.max(listed, summary.behind_over_30s);
   const updating = summary.behind - behind;
-  return { nacking, behind, disconnected, updating, canary: canaries, earlier, latest };
+  return { nacking, behind, left, disconnected, updating, canary: canaries, earlier, latest };
 }
 
 /** Whether a node has ACKed the newest configuration of its group. */
@@ -116,9 +121,9 @@ export function sharedReasons(nodes) {
   const reasons = new Map();
   // Stopped pods must not push the reasons of running ones out of sight.
   const hasConnected = nodes.some(({ state }) => state !== "disconnected");
-  for (const { state, reason, denied } of nodes) {
+  for (const { state, reason, denied, left_behind } of nodes) {
     if (state === "latest" || state === "updating" || !reason) continue;
-    if (state === "disconnected" && hasConnected && !denied) continue;
+    if (state === "disconnected" && hasConnected && !denied && !left_behind) continue;
     const entry = reasons.get(reason) ?? { state, reason, nodes: 0 };
     entry.nodes += 1;
     reasons.set(reason, entry);

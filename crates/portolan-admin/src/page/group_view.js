@@ -1,17 +1,17 @@
 // One group, in the order of an operator's questions: its status, its changes, and then tabs for a closer look.
 
 import * as address from "./address.js";
+import { isLoading, placeholder, read } from "./documents.js";
 import { h, render } from "./dom.js";
-import { explainSection, followExplain } from "./explain.js";
+import { explainSection, listenToExplain } from "./explain.js";
 import { STATES } from "./fleet.js";
 import { listenToFolds } from "./fold.js";
-import { followHistory, historyOf, nodesOnOthers } from "./history.js";
+import { historyPath, nodesOnOthers } from "./history.js";
+import { traceNack } from "./nack_origin.js";
 import { findingsSection, noteText } from "./problems.js";
-import { followPublications, publicationList } from "./publications.js";
-import { Document } from "./service.js";
-import { followStatus, statusCards } from "./status_cards.js";
-import { followSteering, steeringOf } from "./steering.js";
-import { followTimeline, timeline } from "./timeline.js";
+import { publicationList } from "./publications.js";
+import { statusCards } from "./status_cards.js";
+import { timeline } from "./timeline.js";
 import { capitalize, count, number } from "./text.js";
 import { tree } from "./tree.js";
 
@@ -21,46 +21,38 @@ const TABS = [
   {
     id: "publications",
     title: "Publications",
-    content: (current) => publicationList(details.data.publications, current),
+    content: (current, { publications }) => publicationList(publications, current),
   },
 ];
 
 const page = document.getElementById("group");
-const details = new Document(draw);
-let fleet = null;
 
 page.addEventListener("input", ({ target }) => {
   if (target.matches("[data-value]"))
     address.replace({ ...address.read(), [target.name]: target.value });
 });
 
-listenToFolds(page, draw);
-followSteering(draw);
-followHistory(draw);
-followStatus(draw);
-followTimeline(draw);
-followPublications(draw);
-followExplain(page, draw);
-
-/** Shows the group of the address. `isNew` fetches it again. */
-export function showGroup(newest, current, isNew) {
-  fleet = newest;
-  const path =
-    current.view === "group" ? `api/v1/groups/${encodeURIComponent(current.name)}` : null;
-  if (path !== details.path || isNew) details.load(path);
-  draw();
+/** Calls `draw` after an action of the reader that does not change the address. */
+export function listenToGroup(draw) {
+  listenToFolds(page, draw);
+  listenToExplain(page, draw);
 }
 
-function draw() {
-  const current = address.read();
-  if (current.view !== "group" || !fleet) return;
+/** Shows the group of the address. */
+export function showGroup(fleet, current) {
+  if (current.view !== "group") return;
   const { name } = current;
   const nodes = fleet.nodes.filter((node) => node.group === name);
-  keepShortenedBanners(name);
-  if (!details.data) {
-    const { error } = details;
-    const text = error?.status === 404 ? "There is no group with this name." : error?.message;
-    render(page, heading(name, nodes), text && h("p.empty", text));
+  keepShortenedBanners(fleet, name);
+  const details = read(`api/v1/groups/${encodeURIComponent(name)}`);
+  const history = read(historyPath(name));
+  const isSteered = history.data?.steered;
+  const steering = read(isSteered ? `api/v1/steering/${encodeURIComponent(name)}` : null);
+  // Without the history and the steering, the cards could miss a rollout.
+  if (!details.data || isLoading(history) || (isSteered && isLoading(steering))) {
+    const isUnknown = details.error?.status === 404;
+    const text = isUnknown ? unknownGroup(nodes) : placeholder("The group", details);
+    render(page, heading(name, nodes, null), h("p.empty", text));
     return;
   }
   // The group's own route has neither the problems of the whole fleet nor those of other replicas.
@@ -74,13 +66,14 @@ function draw() {
       fleet.nodes.length === fleet.summary.nodes && !fleet.replicas.some(({ error }) => error),
     problems: [...details.data.problems, ...fleet.problems.filter(isInherited)],
     hasAdvisories: details.data.advisories.listed.length > 0,
-    history: historyOf(name),
-    steering: steeringOf(name),
+    history: history.data,
+    steering: steering.data,
+    nack: traceNack(nodes, history.data),
   };
   const notes = fleet.notes.filter(({ groups }) => groups.includes(name));
   render(
     page,
-    heading(name, nodes),
+    heading(name, nodes, history.data),
     statusCards(group),
     notes.map((note) => h("p.note", capitalize(noteText(note)))),
     timeline(group, current),
@@ -90,18 +83,22 @@ function draw() {
       details.data.advisories,
     ),
     findingsSection("Findings", "in the newest checked model", details.data.findings),
-    tabs(current),
+    tabs(current, details.data),
   );
   for (const field of page.querySelectorAll("[data-value]")) {
     if (field.value !== field.dataset.value) field.value = field.dataset.value;
   }
 }
 
+const unknownGroup = (nodes) =>
+  nodes.length === 0
+    ? "There is no group with this name."
+    : "This replica has no configuration for this group.";
+
 /**
  * A note or problem lists only its first groups. If it may apply to this group too, the fleet's banner stays visible.
- * @param {string} name
  */
-function keepShortenedBanners(name) {
+function keepShortenedBanners(fleet, name) {
   const mayApply = ({ groups, group_count }) =>
     group_count > groups.length && !groups.includes(name);
   const remoteProblems = fleet.problems.filter(({ replica }) => replica !== null);
@@ -110,12 +107,12 @@ function keepShortenedBanners(name) {
 }
 
 /** The name, and a link to the nodes in each state. */
-function heading(group, nodes) {
+function heading(group, nodes, history) {
   const counts = new Map();
   for (const { shown } of nodes) counts.set(shown, (counts.get(shown) ?? 0) + 1);
   const links = [...counts].map(([state, n]) => {
     // After a cancelled rollout, nodes that keep the change also have the role `rolled_back`.
-    const isPartial = state === "rolled_back" && nodesOnOthers(historyOf(group)) > 0;
+    const isPartial = state === "rolled_back" && nodesOnOthers(history) > 0;
     // During a denial, the last publication is not the latest change.
     const word = state === "latest" || isPartial ? "ACKed" : STATES.get(state);
     return h(`a.state.${state}`, { href: address.link({ group, state }) }, `${word}: ${number(n)}`);
@@ -128,7 +125,7 @@ function heading(group, nodes) {
   );
 }
 
-function tabs(current) {
+function tabs(current, details) {
   // A link to two publications needs no `tab`.
   const wanted = current.tab || ((current.from || current.to) && "publications");
   const open = TABS.find(({ id }) => id === wanted) ?? TABS[0];
@@ -142,12 +139,11 @@ function tabs(current) {
     "section.tabs.panel",
     { "data-key": "tabs" },
     h("nav", { "aria-label": "Details" }, TABS.map(link)),
-    h("div", { "data-key": open.id }, open.content(current)),
+    h("div", { "data-key": open.id }, open.content(current, details)),
   );
 }
 
-function resourceTree({ text }) {
-  const { resources } = details.data;
+function resourceTree({ text }, { resources }) {
   return [
     h("input", {
       type: "search",

@@ -1,15 +1,13 @@
 // The list of node groups.
 
 import * as address from "./address.js";
+import { placeholder, read } from "./documents.js";
 import { h, render } from "./dom.js";
 import { hasLatest } from "./fleet.js";
 import { List } from "./list.js";
-import { Document } from "./service.js";
 import { count, number, shorten, since } from "./text.js";
 
 const form = document.getElementById("group-filter");
-const groups = new Document(draw);
-let late = new Map();
 
 const list = new List(document.getElementById("group-list"), {
   key: (group) => group.name,
@@ -23,21 +21,11 @@ form.addEventListener("input", ({ target }) =>
 form.addEventListener("submit", (event) => event.preventDefault());
 
 /** Shows all groups, first those with a problem, then those with the most nodes that are not on the latest. */
-export function showGroups(nodes, current, isNew) {
-  if (current.view !== "groups") return;
-  late = new Map();
-  for (const node of nodes) {
-    if (!hasLatest(node) && node.state !== "disconnected") late.set(node.group, (late.get(node.group) ?? 0) + 1);
-  }
-  if (isNew || !groups.path) groups.load("api/v1/groups");
-  draw();
-}
-
-function draw() {
-  const { view, text } = address.read();
+export function showGroups(fleet, { view, text }) {
   if (view !== "groups") return;
   if (form.elements.text.value !== text) form.elements.text.value = text;
-  const all = groups.data?.groups ?? [];
+  const groups = read("api/v1/groups");
+  const all = withCounts(groups.data?.groups ?? [], fleet);
   const wanted = text.toLowerCase();
   const selected = all
     .filter(({ name, label, problem }) =>
@@ -46,21 +34,33 @@ function draw() {
     .sort(
       (a, b) =>
         Boolean(b.problem) - Boolean(a.problem) ||
-        (late.get(b.name) ?? 0) - (late.get(a.name) ?? 0) ||
+        b.late - a.late ||
         (a.name < b.name ? -1 : 1),
     );
-  const message = groups.error
-    ? `The groups cannot be loaded: ${groups.error.message}`
-    : groups.data &&
-      (text
-        ? `${number(selected.length)} of ${count(all.length, "group")}`
-        : count(all.length, "group"));
-  render(form.querySelector("output"), message);
+  const total = count(all.length, "group");
+  const matches = text ? `${number(selected.length)} of ${total}` : total;
+  render(form.querySelector("output"), groups.data ? matches : placeholder("The groups", groups));
   list.show(selected);
 }
 
+/** Both numbers of a group come from the fleet's list, which has one age and the nodes of all replicas. */
+function withCounts(groups, { nodes, summary }) {
+  const counts = new Map(groups.map(({ name }) => [name, { nodes: 0, late: 0 }]));
+  for (const node of nodes) {
+    const counted = counts.get(node.group);
+    if (!counted || node.shown === "disconnected") continue;
+    counted.nodes += 1;
+    if (!hasLatest(node)) counted.late += 1;
+  }
+  // The list of a very large fleet omits the least urgent nodes, which only the group's own number includes.
+  const isShortened = nodes.length < summary.nodes;
+  return groups.map((group) => {
+    const { nodes, late } = counts.get(group.name);
+    return { ...group, late, nodes: isShortened ? Math.max(nodes, group.nodes) : nodes };
+  });
+}
+
 function groupRow(group) {
-  const behind = late.get(group.name) ?? 0;
   return h("div.row", { role: "row" }, [
     h(
       "span.name",
@@ -77,8 +77,8 @@ function groupRow(group) {
     ),
     h(
       "span",
-      { role: "gridcell", class: group.problem ? "nacking" : behind ? "behind" : "" },
-      group.problem ?? `${number(group.nodes - behind)} of ${number(group.nodes)}`,
+      { role: "gridcell", class: group.problem ? "nacking" : group.late ? "behind" : "" },
+      group.problem ?? `${number(group.nodes - group.late)} of ${number(group.nodes)}`,
     ),
     h("span.publication", { role: "gridcell" }, group.publication),
     h("span.label", { role: "gridcell", title: group.label }, group.label),

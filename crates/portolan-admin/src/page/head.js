@@ -11,6 +11,8 @@ const connection = document.getElementById("connection");
 /** The arguments of the last `showHeadline`. */
 let shown = null;
 let hasRollout = false;
+/** The title of the tab while the page is live. */
+let liveTitle = "Fleet";
 
 /** Tells the headline whether a rollout withholds the newest model from some nodes. */
 export function noteRollout(isInProgress) {
@@ -23,20 +25,21 @@ export function noteRollout(isInProgress) {
  * Shows how many connected nodes are in each state, as one sentence. Its parts are filters. While a problem or a rollout holds changes
  * back, the sentence starts with it, because the last publication is then not the latest model.
  */
-export function showHeadline(summary, problems) {
-  shown = [summary, problems];
+export function showHeadline(summary, problems, unreachable) {
+  shown = [summary, problems, unreachable];
   const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0) - summary.disconnected;
-  const late = summary.nacking + summary.behind;
+  const late = summary.nacking + summary.behind + summary.left;
   const problem = problemsHeadline(problems);
   const rollout = hasRollout ? "A rollout is in progress" : null;
-  const calm = rollout ?? (nodes === 0 ? "Fleet: no nodes" : "Fleet: all on the latest");
-  document.title =
+  const gap = unreachable > 0 ? `${count(unreachable, "replica")} unreachable` : null;
+  const calm = rollout ?? gap ?? (nodes === 0 ? "Fleet: no nodes" : "Fleet: all on the latest");
+  liveTitle =
     problem ?? (late ? `${number(late)} of ${number(nodes)} not on the latest` : calm);
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const more = nodes > 0 ? "more " : "";
   const disconnected = part("disconnected", `${number(summary.disconnected)} ${more}disconnected`);
-  if (summary.latest === nodes && !problem && !rollout) {
+  if (summary.latest === nodes && !problem && !rollout && !gap) {
     render(headline, allOnLatest(nodes), disconnected && ["; ", disconnected]);
     return;
   }
@@ -57,8 +60,10 @@ export function showHeadline(summary, problems) {
     summary.earlier > 0 && `${number(summary.earlier)} on an earlier configuration`,
     part("nacking", `${number(summary.nacking)} NACK`),
     part("behind", `${number(summary.behind)} behind for more than 30 s`),
+    part("left", `${number(summary.left)} left without a change`),
     part("updating", `${number(summary.updating)} updating`),
     disconnected,
+    gap && h("span.nacking", gap),
   ];
   render(
     headline,
@@ -89,18 +94,39 @@ export function showReplicas(replicas, current) {
   render(list, replicas.map(entry));
 }
 
-/** Shows that the data is live, or how old it is. */
-export function showConnection({ nodes, replica, confirmedAt, error }) {
-  document.body.classList.toggle("is-away", error !== null);
-  if (!error) {
-    render(connection, nodes && `Live${replica ? ` from ${replica}` : ""}`);
-    return;
+/** Shows that the data is live, or why it is not. The tab's title describes the fleet only while the page follows it. */
+export function showConnection({ nodes, replica }, { state, error, confirmedAt }) {
+  document.body.classList.toggle("is-live", state === "live");
+  document.body.classList.toggle("is-away", Boolean(error));
+  const set = (title, ...text) => {
+    if (document.title !== title) document.title = title;
+    render(connection, text);
+  };
+  if (state === "live") {
+    set(liveTitle, `Live${replica ? ` from ${replica}` : ""}`);
+  } else if (state === "paused") {
+    set("Fleet: paused while hidden", "Paused");
+  } else if (state === "connecting") {
+    set("Fleet: connecting", "Connecting…");
+  } else if (state === "incomplete") {
+    const cause = h("strong", `A part of this view cannot be updated: ${error.message}.`);
+    set(liveTitle, cause, " The page keeps trying.");
+  } else {
+    const [cause, advice] = explain(error);
+    const age = confirmedAt && ` This is the state of ${duration(Date.now() - confirmedAt)} ago.`;
+    set(cause, h("strong", `${cause}.`), age, ` ${advice}`);
+    if (!nodes) render(headline, "The fleet is not known yet");
   }
-  if (!nodes) render(headline, "The fleet is not known yet");
-  render(
-    connection,
-    h("strong", "The control plane does not answer."),
-    nodes && ` This is its state of ${duration(Date.now() - confirmedAt)} ago.`,
-    " The page keeps trying.",
-  );
+}
+
+/** The cause of an outage, and the next step. */
+function explain({ status, message, isFromService }) {
+  if (status === 401) {
+    const advice = "To sign in, reload this page, and enter the token as the password of any user.";
+    return ["The token is wrong", advice];
+  }
+  if (status === 403) return ["Access is denied", `The reason is: ${message}.`];
+  if (isFromService) return ["The control plane reports an error", `The page keeps trying: ${message}.`];
+  const ofProxy = status === 0 ? "" : `Another server responds with ${message}. `;
+  return ["The control plane does not answer", `${ofProxy}The page keeps trying.`];
 }

@@ -1,7 +1,5 @@
-// Follows the configurations of the open group, and describes them.
+// Describes the configurations of a group.
 
-import * as address from "./address.js";
-import { Document } from "./service.js";
 import { capitalize, number } from "./text.js";
 
 /**
@@ -15,6 +13,8 @@ import { capitalize, number } from "./text.js";
  * @property {boolean} overtaken
  * @property {boolean} denied
  * @property {boolean} was_nacked
+ * @property {boolean} repeated
+ * @property {string | null} replaced
  * @property {string | null} reached
  * @property {number} omitted
  * @property {{ added: number, changed: number, removed: number } | null} changes
@@ -32,37 +32,8 @@ import { capitalize, number } from "./text.js";
  * @property {string[]} uncounted_replicas
  */
 
-/** The history changes without a change of any node, for example during a rollback. */
-const INTERVAL = 2000;
-
-let changed = () => {};
-const history = new Document(() => changed());
-
-/**
- * Keeps the history of the open group up to date.
- * @param {() => void} draw
- */
-export function followHistory(draw) {
-  changed = draw;
-  const load = () => {
-    const { view, name } = address.read();
-    if (document.hidden) return;
-    history.load(view === "group" ? historyPath(name) : null);
-  };
-  for (const event of ["hashchange", "addresschange"]) addEventListener(event, load);
-  setInterval(load, INTERVAL);
-  load();
-}
-
 /** @param {string} name */
 export const historyPath = (name) => `api/v1/groups/${encodeURIComponent(name)}/history`;
-
-/**
- * `null` while it loads, and for a group without a configuration.
- * @param {string} name
- * @returns {History | null}
- */
-export const historyOf = (name) => (history.path === historyPath(name) ? history.data : null);
 
 /**
  * The CLI accepts the start of an ID too.
@@ -92,7 +63,7 @@ export const nodesOnOthers = (history) =>
  * @param {Entry} entry
  */
 export function entryTitle({ changes, first_changes }) {
-  if (!changes) return "Oldest stored configuration";
+  if (!changes) return "No earlier configuration is stored";
   const more = changes.added + changes.changed + changes.removed - first_changes.length;
   const first = capitalize(first_changes.join(", ") || "no resource changed");
   return more > 0 ? `${first} and ${number(more)} more` : first;

@@ -46,12 +46,14 @@ function focusList(event) {
   list.dispatchEvent(new KeyboardEvent("keydown", { key: event.key }));
 }
 
-/** Closes the innermost thing that is open: the node, then the filters, then the group. */
+/** Closes the innermost thing that is open: the node, then the filters or a field, then the group. */
 function leave(target) {
   const current = address.read();
   if (current.node) {
     address.open({ ...current, node: "" });
     visible(".list")?.focus();
+  } else if (current.view === "group" && target.matches("input, select, textarea")) {
+    target.blur();
   } else if (current.view === "group") {
     address.open({ view: "groups" });
   } else {

@@ -1,22 +1,26 @@
 // Starts the page: follows the fleet, and shows the view of the address.
 
 import * as address from "./address.js";
+import { drawWithDocuments } from "./documents.js";
 import { prepare, sort, summarize } from "./fleet.js";
 import { showConnection, showHeadline, showReplicas } from "./head.js";
 import { listenToKeys } from "./keys.js";
 import { showNodes } from "./nodes_view.js";
 import { showNotes, showProblems } from "./problems.js";
-import { follow } from "./service.js";
+import { follow, freshness } from "./service.js";
 import { clock, updateTimes } from "./text.js";
 
 /**
  * The last answer of the service. `nodes` is `null` before the first one. Of a very large fleet, the least urgent
  * nodes are omitted.
  */
-const fleet = { nodes: null, summary: null, replica: "", confirmedAt: Date.now(), error: null };
+const fleet = { nodes: null, summary: null, replica: "" };
 
-/** The promise of the module with the other views. */
+/** The module with the other views, once it has loaded. */
 let details = null;
+let detailsImport = null;
+let hasImportFailed = false;
+let wasAway = false;
 
 follow({
   async previewed(answer) {
@@ -25,28 +29,19 @@ follow({
     changed(answer);
     await afterNextFrame();
   },
-  changed(answer) {
+  fleetChanged(answer) {
     // The preview does not set the clock, because it can come from the browser's cache.
     clock.set(answer.generated_at);
     changed(answer);
   },
-  confirmed() {
-    clock.resume();
-    Object.assign(fleet, { confirmedAt: Date.now(), error: null });
-    show({ isNew: true });
-  },
-  failed(error) {
-    clock.stop();
-    fleet.error = error;
-    show({ isNew: false });
-  },
+  contentChanged: show,
+  statusChanged: showStatus,
 });
 
 for (const event of ["hashchange", "popstate", "addresschange"]) {
   addEventListener(event, () => {
-    // The browser only repeats a failed import after a reload.
-    if (!fleet.error) details?.catch(() => location.reload());
-    show({ isNew: false });
+    repeatFailedImport();
+    show();
   });
 }
 listenToKeys();
@@ -56,33 +51,52 @@ function changed({ replica, other_replicas, summary, problems, notes, nodes }) {
   const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
   const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
   Object.assign(fleet, {
-    nodes: prepare(nodes, other_replicas.length > 0 ? own.name : ""),
+    nodes: sort(prepare(nodes, other_replicas.length > 0 ? own.name : ""), clock.now()),
     summary,
     problems,
     notes,
     replica,
     replicas: [own, ...other_replicas],
-    confirmedAt: Date.now(),
-    error: null,
   });
-  show({ isNew: true });
+  show();
 }
 
 /** Updates durations, and the nodes that have been behind for too long by now. */
 function tick() {
   if (document.hidden || !fleet.nodes) return;
-  if (fleet.nodes.some((node) => node.state === "updating")) show({ isNew: false });
+  if (fleet.nodes.some((node) => node.state === "updating")) {
+    sort(fleet.nodes, clock.now());
+    show();
+  }
   updateTimes();
-  showConnection(fleet);
+  showStatus();
 }
 
-/** Shows the view of the address. `isNew` means that the service sent new data, so details are fetched again. */
-function show({ isNew }) {
+function show() {
+  if (fleet.nodes) drawWithDocuments(showView);
+  showStatus();
+}
+
+function showStatus() {
+  const status = freshness();
+  const isAway = status.state === "away";
+  if (isAway) clock.stop();
+  else clock.resume();
+  if (wasAway && status.state === "live") repeatFailedImport();
+  wasAway = isAway || (wasAway && status.state !== "live");
+  showConnection(fleet, status);
+}
+
+/** The browser only repeats a failed import after a reload. */
+function repeatFailedImport() {
+  if (hasImportFailed && freshness().state === "live") location.reload();
+}
+
+/** Shows the view of the address. */
+function showView() {
   const current = address.read();
-  showConnection(fleet);
-  if (!fleet.nodes) return;
-  sort(fleet.nodes, clock.now());
-  showHeadline(summarize(fleet.nodes, fleet.summary), fleet.problems);
+  const unreachable = fleet.replicas.filter(({ error }) => error).length;
+  showHeadline(summarize(fleet.nodes, fleet.summary), fleet.problems, unreachable);
   showProblems(fleet.problems);
   showNotes(fleet.notes);
   showReplicas(fleet.replicas, current);
@@ -97,11 +111,21 @@ function show({ isNew }) {
     view.hidden = view.id !== (current.view || "nodes");
   }
   if (!current.view) showNodes(fleet.nodes, current);
-  details ??= afterNextFrame().then(() => import("./details.js"));
-  details.then(
-    ({ showDetails }) => showDetails(fleet, address.read(), isNew),
-    (error) => console.error(error),
-  );
+  details?.showDetails(fleet, current);
+  detailsImport ??= importDetails();
+}
+
+async function importDetails() {
+  await afterNextFrame();
+  try {
+    details = await import("./details.js");
+  } catch (error) {
+    hasImportFailed = true;
+    console.error(error);
+    return;
+  }
+  details.redrawWith(show);
+  show();
 }
 
 const afterNextFrame = () =>

@@ -2,31 +2,28 @@
 
 import * as address from "./address.js";
 import { action } from "./commands.js";
+import { placeholder, read } from "./documents.js";
 import { h, render } from "./dom.js";
 import { STATES, stateAt } from "./fleet.js";
+import { canResend } from "./nack_origin.js";
 import { tidyNack } from "./nack_text.js";
 import { stateMark } from "./nodes_view.js";
-import { Document } from "./service.js";
-import { breakable, clock, count, duration, since, version } from "./text.js";
+import { breakable, clock, count, duration, remaining, since, version } from "./text.js";
 
 const panel = document.getElementById("node");
-const node = new Document(draw);
 /** The entry of the node in the list of the fleet. */
 let listed;
+let shownId = "";
 
-/** Shows the node with this id, or closes the panel if it is empty. `isNew` fetches the node again. */
-export function showNode(fleet, id, isNew) {
-  listed = fleet.find((entry) => entry.id === id);
-  const path = id ? `api/v1/nodes/${encodeURIComponent(id)}` : null;
+/** Shows the node of the address, or closes the panel. */
+export function showNode(fleet, current) {
+  const id = current.view ? "" : current.node;
   panel.hidden = !id;
-  if (path !== node.path) panel.scrollTop = 0;
-  if (path !== node.path || isNew) node.load(path);
-  if (id) draw();
-}
-
-function draw() {
-  const current = address.read();
-  if (!current.node) return;
+  if (id !== shownId) panel.scrollTop = 0;
+  shownId = id;
+  if (!id) return;
+  listed = fleet.find((entry) => entry.id === id);
+  const node = read(`api/v1/nodes/${encodeURIComponent(id)}`);
   render(
     panel,
     h(
@@ -34,28 +31,23 @@ function draw() {
       h("h2.name", current.node),
       h("a.close", { href: address.link({ ...current, node: "" }), title: "Close (Esc)" }, "Close"),
     ),
-    node.data ? describe(node.data) : [],
-    node.error &&
-      h(
-        "p.empty",
-        node.error.status === 404
-          ? "This node is not connected, and the server has no record of it."
-          : `The node cannot be loaded: ${node.error.message}`,
-      ),
+    node.data
+      ? describe(node.data)
+      : h(
+          "p.empty",
+          node.error?.status === 404
+            ? "This node is not connected, and the server has no record of it."
+            : placeholder("The node", node),
+        ),
   );
 }
 
 function describe(node) {
   const ended = node.ended_streams.length > 0 && endedStreams(node.ended_streams);
-  if (!node.streams)
-    return [
-      h("p", stateMark("disconnected"), " for ", since(node.ended_streams[0].ended_at)),
-      ended,
-    ];
   const group =
     node.group &&
     h("a", { href: address.link({ view: "group", name: node.group }), class: "name" }, node.group);
-  const role = node.state === "latest" && listed?.assigned?.role;
+  const role = listed?.state === node.state && listed.shown !== listed.state && listed.shown;
   const dump = `config_dump?node_id=${encodeURIComponent(node.id)}`;
   return [
     h(
@@ -102,7 +94,7 @@ function nameList({ type, names, count: total, hint }) {
 function remedies({ id, streams }) {
   const types = streams.flatMap((stream) => stream.types);
   return [
-    types.some((type) => type.nack) && action("resend-nacked", { node: id }),
+    types.some(({ type, nack }) => nack && canResend(type)) && action("resend-nacked", { node: id }),
     types.some((type) => type.delays.length > 0) && action("end-delays", { node: id }),
   ];
 }
@@ -204,23 +196,13 @@ function delay({ name, kind, waits_for, since: start, unit, until }) {
     unit && [
       ", in the unit ",
       h("code", unit.name),
-      unit.until
-        ? h("span.remaining", { "data-until": unit.until }, remaining(unit.until))
-        : ". The wait has no time limit",
+      unit.until ? timeLimit(unit.until) : ". The wait has no time limit",
     ],
-    until && h("span.remaining", { "data-until": until }, remaining(until)),
+    until && timeLimit(until),
   );
 }
 
-function remaining(until) {
-  return `. At most ${duration(Date.parse(until) - clock.now())} remain`;
-}
-
-setInterval(() => {
-  for (const element of panel.querySelectorAll(".remaining")) {
-    element.textContent = remaining(element.dataset.until);
-  }
-}, 1000);
+const timeLimit = (until) => [". At most ", remaining(until), " remain"];
 
 function endedStreams(streams) {
   return h(

@@ -2,8 +2,8 @@
 
 import * as address from "./address.js";
 import { showChange } from "./change.js";
+import { placeholder, readCostly } from "./documents.js";
 import { h } from "./dom.js";
-import { Document } from "./service.js";
 import { ago, count, number } from "./text.js";
 
 /**
@@ -20,14 +20,6 @@ import { ago, count, number } from "./text.js";
 const MAX_CHANGES = 300;
 const MAX_OPEN = 10;
 
-let changed = () => {};
-const difference = new Document(() => changed());
-
-/** @param {() => void} draw Called when a difference has loaded. */
-export function followPublications(draw) {
-  changed = draw;
-}
-
 /**
  * Compares the publications in the address, or else the last two.
  * @param {Publication[]} publications
@@ -39,7 +31,6 @@ export function publicationList(publications, current) {
   const to = numbers.includes(current.to) ? current.to : numbers[0];
   const group = encodeURIComponent(current.name);
   const path = from && to ? `api/v1/groups/${group}/diff?from=${from}&to=${to}` : null;
-  if (path !== difference.path) difference.load(path);
   /** @type {(name: string, value: string) => HTMLElement} */
   const menu = (name, value) =>
     h(
@@ -53,7 +44,7 @@ export function publicationList(publications, current) {
       "ul.publications",
       publications.map((publication) => row(publication, current.name)),
     ),
-    path && [h("p", "Compare ", menu("from", from), " with ", menu("to", to)), h("div", changes())],
+    path && [h("p", "Compare ", menu("from", from), " with ", menu("to", to)), h("div", changes(path))],
   ];
 }
 
@@ -79,11 +70,12 @@ function row({ number: publication, published_at, label, current, acked_by, chan
   );
 }
 
-function changes() {
-  /** @type {{ data: { changes: { change: string }[] } | null, error: Error | null }} */
-  const { data, error } = /** @type {any} */ (difference);
-  if (error) return h("p.empty", `The difference cannot be loaded: ${error.message}`);
-  if (!data) return null;
+/** @param {string} path */
+function changes(path) {
+  const difference = readCostly(path);
+  /** @type {{ changes: { change: string }[] } | null} */
+  const data = difference.data;
+  if (!data) return h("p.empty", placeholder("The difference", difference));
   if (data.changes.length === 0) return h("p.empty", "These publications have the same resources.");
   const areFew = data.changes.length <= MAX_OPEN;
   const rest = data.changes.length - MAX_CHANGES;
@@ -92,6 +84,6 @@ function changes() {
       .slice(0, MAX_CHANGES)
       .map((entry) => showChange(entry, areFew && entry.change === "changed")),
     rest > 0 &&
-      h("p.empty", `${count(rest, "more change")}, in `, h("a", { href: difference.path }, "JSON")),
+      h("p.empty", `${count(rest, "more change")}, in `, h("a", { href: path }, "JSON")),
   ];
 }

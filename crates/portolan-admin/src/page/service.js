@@ -1,115 +1,122 @@
-// Requests to the admin service.
+// Decides when the page fetches and retries, and whether its data is live.
+//
+// One request waits for a change of the fleet. Its ETag also covers the groups and their steering, so no view polls, and
+// its regular end proves that the control plane still answers.
 
-/** The service sends an answer at the latest after this time, even if nothing changed. */
-const HOLD_SECONDS = 25;
-const TIMEOUT = (HOLD_SECONDS + 10) * 1000;
-const LONGEST_PAUSE = 8000;
+import { documents } from "./documents.js";
+import { request } from "./request.js";
 
-/** A browser refuses to fetch a relative path if the address of the page contains a password. */
-const absolute = (path) => new URL(path, location.origin + location.pathname);
+/** The service sends an answer after this time, even if nothing changed. An idle page sends no other request. */
+const HOLD_SECONDS = 6;
+/** Together with `PAUSE`, it is the time until the page shows that a server is frozen. */
+const TIMEOUT = HOLD_SECONDS * 1000 + 2500;
+/** The shortest time between the starts of two waiting requests, and between two retries. */
+const PAUSE = 1000;
+/** The pause after an error that a quick retry does not end. */
+const LONG_PAUSE = HOLD_SECONDS * 1000;
 
-/** Fetches JSON. The error of a failed request has a text for the reader, and the HTTP status if there was one. */
-export async function get(path, signal) {
-  const response = await fetch(absolute(path), { signal });
-  const body = await response.json().catch(() => ({}));
-  if (response.ok) return body;
-  throw Object.assign(new Error(body.error ?? `HTTP status ${response.status}`), {
-    status: response.status,
-  });
+let etag = null;
+let confirmedAt = null;
+let failure = null;
+/** Whether the page has followed the service without a gap since its last answer. */
+let isFollowing = false;
+
+/**
+ * How current the page is. `state` is `live`, `connecting`, `paused`, `incomplete` if a document fails, or `away` if the
+ * fleet does. The last two have an `error`.
+ */
+export function freshness() {
+  if (document.hidden) return { state: "paused" };
+  if (failure) return { state: "away", error: failure, confirmedAt };
+  if (!isFollowing || documents.areCatchingUp()) return { state: "connecting" };
+  const error = documents.failure();
+  return error ? { state: "incomplete", error } : { state: "live" };
 }
 
 /**
- * Follows the fleet while the page is visible. Calls `changed` with each new response, `confirmed` if the last one is
- * still valid, and `failed` if the service does not answer. `previewed` receives the most urgent nodes before.
+ * Follows the service while the page is visible. Calls `previewed` with the most urgent nodes, and then `fleetChanged`
+ * with each new fleet. `contentChanged` means that a document has changed, and `statusChanged` that only `freshness` may have.
  */
-export function follow({ previewed, changed, confirmed, failed }) {
+export function follow(listener) {
+  documents.listen(listener);
   let stop = new AbortController();
-  const restart = () => {
+  let isFirst = true;
+  const restart = async () => {
     stop.abort();
     stop = new AbortController();
-    if (!document.hidden) poll(stop.signal);
-  };
-  let etag = null;
-  let isFirst = true;
-
-  async function poll(stopped) {
-    let pause = 500;
-    while (!stopped.aborted) {
-      const earliest = delay(1000);
-      try {
-        const signal = AbortSignal.any([stopped, AbortSignal.timeout(TIMEOUT)]);
-        if (isFirst) {
-          isFirst = false;
-          // index.html has preloaded this answer.
-          await previewed(await get("api/v1/fleet?top", signal));
-        }
-        // The ETag does not cover the server's time, so a body from the browser's cache would set the clock back.
-        const response = await (etag
-          ? fetch(absolute(`api/v1/fleet?wait=${HOLD_SECONDS}`), {
-              headers: { "If-None-Match": etag },
-              signal,
-            })
-          : fetch(absolute("api/v1/fleet"), { cache: "no-store", signal }));
-        if (response.status === 304) {
-          confirmed();
-        } else if (response.ok) {
-          const fleet = await response.json();
-          etag = response.headers.get("ETag");
-          changed(fleet);
-        } else {
-          throw new Error(`HTTP status ${response.status}`);
-        }
-        pause = 500;
-        await earliest;
-      } catch (error) {
-        if (stopped.aborted) return;
-        failed(error);
-        await delay(pause);
-        pause = Math.min(2 * pause, LONGEST_PAUSE);
-      }
+    const { signal } = stop;
+    noteGap(null);
+    listener.statusChanged();
+    if (document.hidden) return;
+    if (isFirst) {
+      isFirst = false;
+      await preview(listener, signal);
     }
-  }
-
+    poll(listener, signal);
+  };
   document.addEventListener("visibilitychange", restart);
   restart();
 }
 
-const delay = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+/** After a gap, the service can be another process, so all documents are fetched again. */
+function noteGap(error) {
+  failure = error;
+  isFollowing = false;
+  documents.suspend();
+}
 
-/** A JSON document of the service that is fetched again when `load` is called again. */
-export class Document {
-  path = null;
-  data = null;
-  error = null;
-  #request = null;
-  #isStale = false;
+async function preview(listener, signal) {
+  // The next request reports an error.
+  const options = { signal, timeout: TIMEOUT, isPreloaded: true };
+  const answer = await request("api/v1/fleet?top", options).catch(() => null);
+  if (answer) await listener.previewed(JSON.parse(answer.text));
+}
 
-  /** `changed` is called after each answer. */
-  constructor(changed) {
-    this.changed = changed;
-  }
-
-  /** Fetches `path`. The previous data of the same path remains until the answer arrives. */
-  async load(path) {
-    if (path === this.path && this.#request) {
-      this.#isStale = true;
-      return;
-    }
-    this.#request?.abort();
-    this.#request = null;
-    if (path !== this.path) Object.assign(this, { path, data: null, error: null });
-    if (!path) return;
-    const request = new AbortController();
-    this.#request = request;
-    this.#isStale = false;
-    const answer = await get(path, request.signal).then(
-      (data) => ({ data, error: null }),
+async function poll(listener, signal) {
+  while (!signal.aborted) {
+    const earliest = delay(PAUSE);
+    const { answer, error } = await nextAnswer(signal).then(
+      (answer) => ({ answer }),
       (error) => ({ error }),
     );
-    if (request !== this.#request || request.signal.aborted) return;
-    this.#request = null;
-    Object.assign(this, answer);
-    this.changed();
-    if (this.#isStale) this.load(path);
+    if (signal.aborted) return;
+    if (error) {
+      noteGap(error);
+      listener.statusChanged();
+      await (error.isDenial ? delay(LONG_PAUSE) : earliest);
+      continue;
+    }
+    const hasChanged = answer.text !== null;
+    const hadGap = !isFollowing;
+    etag = answer.etag ?? etag;
+    confirmedAt = Date.now();
+    failure = null;
+    isFollowing = true;
+    if (hasChanged || hadGap) documents.refresh();
+    try {
+      if (hasChanged) listener.fleetChanged(JSON.parse(answer.text));
+      else listener.statusChanged();
+    } catch (error) {
+      // A view that fails must not end the updates.
+      reportError(error);
+    }
+    await earliest;
   }
 }
+
+/** After a gap, the request does not wait, so that the page is live again immediately. */
+async function nextAnswer(signal) {
+  const options = { signal, timeout: TIMEOUT, etag };
+  if (isFollowing) {
+    try {
+      return await request(`api/v1/fleet?wait=${HOLD_SECONDS}`, options);
+    } catch (error) {
+      const areTooManyWaiting = error.status === 503 && error.isFromService;
+      if (!areTooManyWaiting) throw error;
+      await delay(LONG_PAUSE);
+    }
+  }
+  return request("api/v1/fleet", options);
+}
+
+const delay = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));

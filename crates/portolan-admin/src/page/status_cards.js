@@ -2,24 +2,38 @@
 
 import * as address from "./address.js";
 import { action, commandLine, connectHint, noTokenHint, rollbackStep, step } from "./commands.js";
+import { releasePath, showDifference } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, historyPath, nodesOnOthers, shortId, withShortIds } from "./history.js";
+import { entryTitle, nodesOnOthers, shortId, withShortIds } from "./history.js";
+import { canResend } from "./nack_origin.js";
 import { isShortened, splitNack } from "./nack_text.js";
 import { endpoints, isDenial, remedy } from "./problems.js";
-import { Document } from "./service.js";
 import { quarantined, steps } from "./steering.js";
 import { ago, breakable, capitalize, count, number, plainCancellation, since } from "./text.js";
 
 /** @import { Entry, History } from "./history.js" */
+/** @import { NackOrigin } from "./nack_origin.js" */
 /** @import { Problem } from "./problems.js" */
 
-/** @typedef {{ id: string, state: string, reason: string, since: string, denied?: boolean }} FleetNode */
+/**
+ * @typedef {object} FleetNode See `nodes` in `api/v1/fleet`.
+ * @property {string} id
+ * @property {string} state
+ * @property {string} reason
+ * @property {string} since
+ * @property {boolean} [denied]
+ * @property {boolean} [left_behind]
+ * @property {{ role: string }} [assigned]
+ */
 
 /** @typedef {{ step: number, steps: number, soak_ends: string | null, waits_for: string | null }} Rollout */
 
 /**
  * @typedef {object} Steering See `api/v1/steering/{name}`.
+ * @property {string} name
+ * @property {string} model
+ * @property {string} served
  * @property {{ until: string } | null} rollback
  * @property {Rollout | null} rollout
  * @property {object[]} quarantine
@@ -36,22 +50,11 @@ import { ago, breakable, capitalize, count, number, plainCancellation, since } f
  * @property {boolean} hasAdvisories
  * @property {History | null} history
  * @property {Steering | null} steering
+ * @property {NackOrigin} nack
  */
 
 /** The number of different reasons, and of names, in a card. */
 const MAX_LISTED = 3;
-
-let changed = () => {};
-/** The first NACKing node. Only the details of a node name the NACKed resources. */
-const sample = new Document(() => changed());
-let sampled = /** @type {FleetNode | undefined} */ (undefined);
-/** What a rollback to `rollbackCandidate` would undo. */
-const undone = new Document(() => changed());
-
-/** @param {() => void} draw Called when the details of a NACK have loaded. */
-export function followStatus(draw) {
-  changed = draw;
-}
 
 /**
  * The most urgent card first. There is at least one.
@@ -61,12 +64,7 @@ export function statusCards(group) {
   const nacking = group.nodes.filter(({ state }) => state === "nacking");
   const behind = group.nodes.filter(({ state }) => state === "behind");
   const denied = group.disconnected.filter((node) => node.denied);
-  if (nacking[0] !== sampled) {
-    sampled = nacking[0];
-    sample.load(sampled ? `api/v1/nodes/${encodeURIComponent(sampled.id)}` : null);
-  }
-  const path = group.history && undonePath(group.history);
-  if (path !== undone.path) undone.load(path);
+  const left = group.disconnected.filter((node) => node.left_behind);
   /** @param {boolean} isWarning */
   const problems = (isWarning) =>
     group.problems.filter(({ warning }) => warning === isWarning).map((p) => problemCard(group, p));
@@ -75,6 +73,7 @@ export function statusCards(group) {
     ...problems(false),
     behind.length > 0 &&
       nodesCard(group, behind, `${share(group, behind)} behind for more than 30 s`),
+    left.length > 0 && leftCard(group, left),
     denied.length > 0 && nodesCard(group, denied, `${count(denied.length, "node")} denied access`),
     group.steering?.rollout && rolloutCard(group, group.steering.rollout),
   ].filter(Boolean);
@@ -113,8 +112,17 @@ function share({ nodes, isComplete }, some) {
   return `${number(some.length)} of ${count(nodes.length, "node")}`;
 }
 
-/** @param {Group} group */
-const lastChange = ({ history }) => change(history?.entries[0]);
+/**
+ * The last change of any type. Endpoints and secrets are no part of a configuration.
+ * @param {Group} group
+ */
+function lastChange({ history }) {
+  const entry = history?.entries[0];
+  const update = history?.updates[0];
+  const isUpdateNewer = entry && update && Date.parse(update.at) > Date.parse(entry.since);
+  if (!isUpdateNewer) return change(entry);
+  return [`Changed ${update.text}`, h("span.empty", " · ", ago(update.at))];
+}
 
 /** @param {Entry | undefined} entry */
 function change(entry) {
@@ -161,7 +169,7 @@ const firstOf = (items, show) => [
  * @param {FleetNode[]} nodes
  */
 function nackCard(group, nodes) {
-  const resources = suspects()
+  const resources = group.nack.suspects
     .flat()
     .map(({ type, name }) => [`${type} `, h("b", name)]);
   const head = {
@@ -179,98 +187,37 @@ function nackCard(group, nodes) {
       return [breakable(context), h("b", breakable(cause)), isShortened(reason) && fold(full)];
     }),
     Resource: resources.length > 0 && firstOf(resources, (resource) => resource),
-    "Changed in": group.history && change(nackedChange(group.history)),
+    "Changed in": change(group.nack.change),
     "Next step": [
       h("p", "Correct the resource in the source, or revert the change there."),
       undo(group),
-      step(
-        "If you fixed the cause on the nodes instead, retry:",
-        action("resend-nacked", {}, group.name),
-      ),
+      retry(group),
       checkStep(group),
     ],
   });
 }
 
-/** For each NACK of the sampled node, the resources of which at least one is invalid. */
-function suspects() {
-  /** @type {{ streams: { types: { type: string, nack: { message: string, resources: string[] } | null }[] }[] } | null} */
-  const node = /** @type {any} */ (sample.data);
-  const types = (node?.streams ?? []).flatMap(({ types }) => types);
-  return types.flatMap(({ type, nack }) => {
-    if (!nack?.resources.length) return [];
-    // A new node NACKs its whole first response, but the message usually names the invalid resources.
-    const words = new Set(nack.message.split(/: |\\n|[\s,'"]/));
-    const named = nack.resources.filter((name) => words.has(name));
-    return [(named.length > 0 ? named : nack.resources).map((name) => ({ type, name }))];
-  });
-}
-
 /**
- * The server's default target, while nodes NACK the newest configuration. NACKs of endpoints and secrets do not count.
- * @param {History} history
+ * The step after a fix on the nodes, such as a port that is free again.
+ * @param {Group} group
  */
-function rollbackCandidate({ entries, previous }) {
-  if (!entries[0]?.nodes.nacking) return undefined;
-  return entries.find(({ id, was_nacked }) => id === previous && !was_nacked);
-}
-
-/** @param {History} history */
-function undonePath(history) {
-  const from = rollbackCandidate(history);
-  if (!from) return null;
-  return `${historyPath(history.name)}/diff?from=${from.id}&to=${history.entries[0].id}`;
-}
-
-/**
- * The candidate, if it differs in a NACKed resource. A new node can reject a resource that all others accepted long ago.
- * @param {History} history
- */
-export function lastAccepted(history) {
-  /** @type {import("./difference.js").Difference | null} */
-  const difference = /** @type {any} */ (undone.data);
-  const differing = new Set(difference?.changes.map(({ type, name }) => `${type} ${name}`));
-  const helps = suspects().some((resources) =>
-    resources.every(({ type, name }) => differing.has(`${type} ${name}`)),
-  );
-  return helps ? rollbackCandidate(history) : undefined;
-}
-
-/**
- * The last change of a NACKed resource, if it is known. Later configurations inherit the NACK.
- * @param {History} history
- */
-export function nackedChange(history) {
-  const { entries } = history;
-  const start = entries.findIndex(({ nodes }) => nodes.nacking > 0);
-  if (start < 0) return undefined;
-  const accepted = lastAccepted(history);
-  const nacks = suspects();
-  for (let at = start; at < entries.length; at += 1) {
-    const { changes, first_changes } = entries[at];
-    if (!changes) break;
-    /** @param {{ type: string, name: string }} resource */
-    const isChanged = ({ type, name }) =>
-      ["added", "changed"].some((verb) => first_changes.includes(`${verb} ${type} ${name}`));
-    const isNamed = nacks.some((resources) => resources.every(isChanged));
-    if (isNamed || (accepted && entries[at + 1] === accepted)) return entries[at];
-    const hasUnnamed = changes.added + changes.changed + changes.removed > first_changes.length;
-    if (hasUnnamed || nacks.flat().some(isChanged)) break;
-  }
-  return undefined;
+function retry({ name, nack: { types } }) {
+  if (types.length === 0) return null;
+  const condition = "If you fixed the cause on the nodes instead";
+  if (types.some(canResend)) return step(`${condition}, retry:`, action("resend-nacked", {}, name));
+  return h("p.empty", `${condition}, change the resource's content anyway. Envoy does not load the same bytes twice.`);
 }
 
 /**
  * The rollback that ends a NACK, if one is known.
  * @param {Group} group
  */
-function undo({ name, history }) {
+function undo({ name, history, nack: { accepted, change } }) {
   if (!history?.steered) return noTokenHint();
-  const target = lastAccepted(history);
-  if (target)
-    return rollbackStep("To return to the last accepted configuration now:", shortId(target), name);
+  if (accepted)
+    return rollbackStep("To return to the last accepted configuration now:", shortId(accepted), name);
   return (
-    nackedChange(history) &&
+    change &&
     h("p.empty", "To roll back, select a configuration from before that change below.")
   );
 }
@@ -322,10 +269,10 @@ function rollbackCard(group, problem) {
   const head = { tone: "warn", title, start: problem.since };
   const cause = quote(withShortIds(`Rolled back ${plainCancellation(problem.reason)}`, history));
   // The steering and the history describe only this replica.
-  const rollback = replica === null ? group.steering?.rollback : null;
-  if (!rollback || !history) return card(head, { Cause: cause, "Next step": problem.next_step });
+  const steering = replica === null ? group.steering : null;
+  if (!steering?.rollback || !history) return card(head, { Cause: cause, "Next step": problem.next_step });
 
-  const needsRelease = rollback.until === "released";
+  const needsRelease = steering.rollback.until === "released";
   const served = history.entries.find((entry) => entry.served);
   const newer = served ? history.entries.slice(0, history.entries.indexOf(served)) : [];
   const remaining = nodesOnOthers(history);
@@ -337,8 +284,8 @@ function rollbackCard(group, problem) {
     "Endpoints and secrets are not rolled back.",
   ];
   const advice = needsRelease
-    ? releaseAdvice(group)
-    : "Revert or correct the change in the source. Otherwise the next edit sends it again.";
+    ? releaseAdvice(group, steering)
+    : h("p", "Revert or correct the change in the source. Otherwise the next edit sends it again.");
   const purpose = "To keep all nodes on the earlier configuration until you release it:";
   const canExtend = remaining > 0 || !needsRelease;
   const rows = {
@@ -348,7 +295,7 @@ function rollbackCard(group, problem) {
       newer.length > MAX_LISTED && h("p.empty", count(newer.length - MAX_LISTED, "earlier change")),
     ],
     "Next step": [
-      h("p", advice),
+      advice,
       problem.commands.map(remedy),
       canExtend && served && rollbackStep(purpose, shortId(served), group.name),
       checkStep(group),
@@ -357,27 +304,42 @@ function rollbackCard(group, problem) {
   return card({ ...head, effect }, rows);
 }
 
-/** @param {Group} group */
-function releaseAdvice({ problems, history }) {
-  if (problems.some(isDenial)) return "Correct the source first. Then release the rollback.";
-  if (history?.entries[0]?.served)
-    return "The source matches the served configuration, so you can release the rollback.";
-  return "A release sends the current source. Review its diff below, and release once it is correct.";
+/**
+ * The card has its own difference, because the timeline shows that of any entry that the reader has selected.
+ * @param {Group} group
+ * @param {Steering} steering
+ */
+function releaseAdvice({ problems }, steering) {
+  if (problems.some(isDenial)) return h("p", "Correct the source first. Then release the rollback.");
+  if (steering.model === steering.served)
+    return h("p", "The source matches the served configuration, so you can release the rollback.");
+  return [
+    h("p", "A release sends the current source. Review its diff below, and release once it is correct."),
+    h("div.release", showDifference(releasePath(steering))),
+  ];
 }
 
+/** @param {string} reason */
+const quote = (reason) => h("blockquote", breakable(reason));
+
 /**
- * `portolan serve` reports "EFFECT; the first is ERROR; hint: HINT", and the card already states the effect.
- * @param {string} reason
+ * @param {Group} group
+ * @param {FleetNode[]} nodes
  */
-function quote(reason) {
-  const [error, ...hints] = reason
-    .replace(/^[^;]* keep the previous resources[^;]*; the first is /, "")
-    .split(/; hint: |; (?=did you mean )/);
-  return h(
-    "blockquote",
-    breakable(error),
-    hints.map((hint) => h("p", h("b", capitalize(hint)))),
-  );
+function leftCard(group, nodes) {
+  const head = {
+    tone: "warn",
+    title: `${count(nodes.length, "node")} left without a change`,
+    start: nodes[0].since,
+    effect: "A proxy that still runs serves its old configuration until it reconnects.",
+  };
+  return card(head, {
+    Cause: reasons(nodes, breakable),
+    "Last change": lastChange(group),
+    "Next step":
+      "Check whether these proxies hang, have crashed, or cannot reach the control plane. " +
+      "If you stopped them, there is nothing to do, and they leave this page after ten minutes.",
+  });
 }
 
 /**
@@ -411,7 +373,7 @@ function rolloutCard(group, rollout) {
       `${count(canaries.acked, "node")} accepted the change so far, and ${canaries.nacking || "none"} rejected it.`,
   };
   return card(head, {
-    Change: lastChange(group),
+    Change: change(group.history?.entries[0]),
     Progress: steps(rollout, group.nodes),
     "Next step": [
       h("p", "Wait. The rollout continues by itself, and rolls back if a step fails."),
@@ -441,7 +403,15 @@ function calmCard(group) {
       { ...rows, "Next step": "Wait. An update can take some seconds." },
     );
   }
-  const all = nodes.length === 1 ? "The only node has" : `All ${count(nodes.length, "node")} have`;
+  // The steering describes only this replica, and can be a moment older than the nodes.
+  const assigned = nodes.filter((node) => node.assigned);
+  if (assigned.length > 0) {
+    const isRollback = assigned.every((node) => node.assigned?.role === "rolled_back");
+    const title = isRollback ? "A rollback is in effect" : "Rolling out";
+    return card({ tone: "busy", title }, { ...rows, Nodes: reasons(assigned, breakable) });
+  }
+  const noun = disconnected.length > 0 ? "connected node" : "node";
+  const all = nodes.length === 1 ? `The only ${noun} has` : `All ${count(nodes.length, noun)} have`;
   const head = isComplete
     ? { tone: "good", title: "Up to date", effect: `${all} accepted the newest configuration.` }
     : {
@@ -452,5 +422,9 @@ function calmCard(group) {
   const advice = group.hasAdvisories
     ? "Review the settings without effect, which are listed below."
     : "Nothing to do. If requests fail anyway, review the changes below.";
-  return card(head, { ...rows, "Next step": advice });
+  const absent = disconnected.length > 0 && [
+    firstOf(disconnected, ({ id }) => h("a", { href: address.link({ node: id }) }, id)),
+    ". A proxy that still runs gets no change until it reconnects.",
+  ];
+  return card(head, { ...rows, Disconnected: absent, "Next step": advice });
 }

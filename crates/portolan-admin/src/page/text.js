@@ -79,11 +79,16 @@ export function since(iso) {
 /** "4 min ago". */
 export const ago = (iso) => iso && h("span.ago", since(iso), " ago");
 
-/** Updates all elements of `since` in the document. */
+/** The time that remains until `iso`. `updateTimes` keeps it current. */
+export const remaining = (iso) =>
+  h("time.remaining", { datetime: iso, title: iso }, duration(Date.parse(iso) - clock.now()));
+
+/** Updates all elements of `since` and `remaining` in the document. */
 export function updateTimes() {
   const now = clock.now();
   for (const element of document.querySelectorAll("time")) {
-    const text = duration(now - Date.parse(element.dateTime));
+    const age = now - Date.parse(element.dateTime);
+    const text = duration(element.matches(".remaining") ? -age : age);
     if (element.textContent !== text) element.textContent = text;
   }
 }

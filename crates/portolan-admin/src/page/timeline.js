@@ -1,14 +1,12 @@
 // One timeline of a group's configurations, decisions and endpoint updates. The selected entry shows its difference.
 
 import * as address from "./address.js";
-import { rollbackStep } from "./commands.js";
-import { asSent, changeList } from "./difference.js";
+import { noTokenHint, rollbackStep } from "./commands.js";
+import { differencePath, showDifference } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, historyPath, shortId, withShortIds } from "./history.js";
+import { entryTitle, shortId, withShortIds } from "./history.js";
 import { isDenial } from "./problems.js";
-import { Document } from "./service.js";
-import { lastAccepted, nackedChange } from "./status_cards.js";
 import { ago, badge, capitalize, count, number, plainCancellation } from "./text.js";
 
 /** @import { Entry, History } from "./history.js" */
@@ -18,26 +16,19 @@ import { ago, badge, capitalize, count, number, plainCancellation } from "./text
 /** A configuration lists the events until the next one. If there are more than these, all but the newest are folded. */
 const MAX_EVENTS = 2;
 
-let changed = () => {};
-const difference = new Document(() => changed());
-
-/** @param {() => void} draw Called when a difference has loaded. */
-export function followTimeline(draw) {
-  changed = draw;
-}
-
 /**
  * @param {Group} group
- * @param {Record<string, string>} current The address. `newer` selects an entry, and `older` the one to compare it with.
+ * @param {Record<string, string>} current The address. `newer` and `at` select an entry, and `older` the one to compare it with.
  */
 export function timeline(group, current) {
   const { history } = group;
   if (!history) return null;
   const { entries } = history;
   const denial = group.problems.find(isDenial);
-  const urgent = denial ? null : (suspectOf(history) ?? entries[0]);
+  const urgent = denial ? null : (suspectOf(group) ?? entries[0]);
   const preselected = current.older ? entries[0] : urgent;
-  const selected = entries.find(({ id }) => id === current.newer) ?? preselected;
+  const named = entries.filter(({ id }) => id === current.newer);
+  const selected = named.find(({ since }) => since === current.at) ?? named[0] ?? preselected;
   const updates = history.updates.map(({ at, text }) => ({ at, text: `changed ${text}` }));
   const events = [...(group.steering?.events ?? []), ...updates]
     .map(({ at, text }) => ({ at, text: capitalize(withShortIds(plainCancellation(text), history)) }))
@@ -45,8 +36,8 @@ export function timeline(group, current) {
   const rows = entries.map((entry) => {
     const later = events.filter(({ at }) => Date.parse(at) >= Date.parse(entry.since));
     return [
-      entryRow(entry, statusOf(entry, history), entry === selected, current),
-      eventRows(events.splice(0, later.length), entry.id),
+      entryRow(entry, statusOf(entry, group.nack.accepted), entry === selected, current),
+      eventRows(events.splice(0, later.length), entry.since),
       entry === selected && details(group, history, entry, current.older),
     ];
   });
@@ -67,19 +58,19 @@ export function timeline(group, current) {
 
 /**
  * The change because of which nodes NACK the newest configuration.
- * @param {History} history
+ * @param {Group} group
  */
-const suspectOf = (history) =>
-  history.entries[0]?.nodes.nacking > 0 ? nackedChange(history) : undefined;
+const suspectOf = ({ history, nack }) => (history?.entries[0].nodes.nacking ? nack.change : undefined);
 
 /**
- * @param {string} id Empty for a denied change.
+ * A configuration can have several entries, which differ in their times.
+ * @param {{ id: string, since: string }} entry Both are empty for a denied change.
  * @param {boolean} isSelected
  * @param {Record<string, string>} current
  */
-const selector = (id, isSelected, current) => ({
-  "data-key": id,
-  href: address.link({ ...current, newer: id, older: "" }),
+const selector = ({ id, since }, isSelected, current) => ({
+  "data-key": `${id} ${since}`,
+  href: address.link({ ...current, newer: id, at: since, older: "" }),
   "aria-current": isSelected && "true",
 });
 
@@ -93,7 +84,7 @@ function entryRow(entry, [tone, text], isSelected, current) {
   const facts = [entry.label, ago(entry.since), nodeCounts(entry)].filter(Boolean);
   return h(
     `a.entry.${tone}`,
-    selector(entry.id, isSelected, current),
+    selector(entry, isSelected, current),
     h("b", entryTitle(entry)),
     badge(tone, text),
     h(
@@ -107,16 +98,16 @@ function entryRow(entry, [tone, text], isSelected, current) {
 /**
  * The tone and the text of an entry's badge.
  * @param {Entry} entry
- * @param {History} history
+ * @param {Entry | undefined} accepted
  */
-function statusOf(entry, history) {
+function statusOf(entry, accepted) {
   if (entry.nodes.nacking > 0) return ["bad", "NACKed"];
   if (entry.on_canaries) return ["busy", "Rolling out"];
   if (entry.served) return entry.nodes.acked > 0 ? ["good", "Live"] : ["plain", "Published"];
   if (entry.denied && entry.nodes.assigned === 0) return ["warn", "Rolled back"];
   if (entry.overtaken || entry.nodes.assigned > 0) return ["warn", "Still on some nodes"];
   if (entry.model) return ["warn", "Held back"];
-  if (entry === lastAccepted(history) && entry.reached === "all") return ["good", "Last accepted"];
+  if (entry === accepted && entry.reached === "all") return ["good", "Last accepted"];
   if (entry.was_nacked) return ["plain", "Was NACKed"];
   if (entry.reached === "none") return ["plain", "Never ACKed"];
   return ["plain", entry.reached === "some" ? "Reached some nodes" : "Earlier"];
@@ -140,7 +131,7 @@ function deniedRow(since, isSelected, current) {
   return [
     h(
       "a.entry.bad",
-      selector("", isSelected, current),
+      selector({ id: "", since: "" }, isSelected, current),
       h("b", "Change in the source"),
       badge("bad", "Denied"),
       h("p", ago(since), " · not published"),
@@ -183,17 +174,12 @@ function eventRows(events, key) {
  * @param {Entry} to
  * @param {string} older
  */
-function details({ name, steering }, history, to, older) {
-  const { entries, steered } = history;
-  const others = entries.filter((entry) => entry !== to);
+function details(group, history, to, older) {
+  const others = history.entries.filter(({ id, repeated }) => id !== to.id && !repeated);
   const chosen = others.find(({ id }) => id === older);
-  // Several changes can wait behind a rollout or a rollback, and the nodes get them together.
-  const served = to.model ? others.find((entry) => entry.served) : undefined;
-  const from = chosen ?? served ?? entries.at(entries.indexOf(to) + 1);
-  const isRelease = !chosen && served && steering?.rollback?.until === "released";
-  const query = from && `from=${from.id}&to=${to.id}${isRelease ? asSent(steering) : ""}`;
-  const path = query ? `${historyPath(name)}/diff?${query}` : null;
-  if (path !== difference.path) difference.load(path);
+  // Several changes can wait behind a rollout, and the canaries get them together.
+  const served = to.on_canaries ? others.find((entry) => entry.served) : undefined;
+  const from = chosen ?? served ?? others.find(({ id }) => id === to.replaced);
   const options = others.map((entry) => h("option", { value: entry.id }, shortId(entry)));
   const menu = h(
     "select",
@@ -201,35 +187,46 @@ function details({ name, steering }, history, to, older) {
     !from && h("option", { value: "" }, "nothing"),
     options,
   );
-  const suspect = suspectOf(history);
-  const hasNackedResource = suspect && entries.indexOf(to) <= entries.indexOf(suspect);
-  const canRestore = steered && !to.model && !to.served && !hasNackedResource;
   return h(
     "div.selection",
     { "data-key": `selection ${to.id}` },
     h(
       "header",
-      h("h3", isRelease ? "A release would send " : "Changes in ", h("code", shortId(to))),
+      h("h3", "Changes in ", h("code", shortId(to))),
       others.length > 0 && h("label", "Compared with ", menu),
     ),
-    from ? changes() : h("p.empty", "No earlier configuration is stored."),
+    from
+      ? showDifference(differencePath(group.name, from.id, to.id))
+      : h("p.empty", "The configuration before it is not stored."),
     to.omitted > 0 && h("p.empty", `Not stored: ${count(to.omitted, "resource")} with secrets.`),
-    canRestore &&
-      rollbackStep(
-        "Return to this configuration. Endpoints and secrets are not rolled back:",
-        shortId(to),
-        name,
-      ),
+    rollbackAdvice(group, history, to.id),
   );
 }
 
-function changes() {
-  /** @type {import("./difference.js").Difference | null} */
-  const data = /** @type {any} */ (difference.data);
-  if (!data)
-    return h("p.empty", difference.error ? "The difference cannot be loaded." : "Loading…");
-  return [
-    changeList(data),
-    data.also_changed && h("p.empty", `Also changed: ${data.also_changed}.`),
-  ];
+/**
+ * How to return to a configuration, or how to leave the live one.
+ * @param {Group} group
+ * @param {History} history
+ * @param {string} id
+ */
+function rollbackAdvice(group, { entries, steered }, id) {
+  // Only the newest entry of a configuration has its roles.
+  const position = entries.findIndex((entry) => entry.id === id);
+  const entry = entries[position];
+  if (entry.served) {
+    if (position === entries.length - 1) return null;
+    const advice = steered
+      ? "To roll back, select an earlier entry. It shows the command."
+      : "To undo this change, revert it in the source.";
+    return [h("p.step", advice), noTokenHint()];
+  }
+  const suspect = suspectOf(group);
+  const hasNackedResource = suspect && position <= entries.indexOf(suspect);
+  if (!steered || entry.model || hasNackedResource) return null;
+  const wasNacked = entry.was_nacked || entry.nodes.nacking > 0;
+  const risk = wasNacked
+    ? "Nodes have NACKed this configuration, and will probably do so again."
+    : entry.denied && "This configuration was rolled back before.";
+  const purpose = `Return to ${risk ? "it anyway" : "this configuration"}. Endpoints and secrets are not rolled back:`;
+  return [risk && h("p.step", h("strong.nacking", risk)), rollbackStep(purpose, shortId(entry), group.name)];
 }
