@@ -254,7 +254,7 @@ class PageTest(unittest.TestCase):
         # The quarantine ends the automatic rollback after a moment, but not that of an operator.
         self.fleet.send("rollback", "edge")
         expect(group.locator(".entry .badge").first).to_have_text("Rolled back")
-        expect(group.locator(".selection h3")).to_contain_text("A release would send")
+        expect(group.locator(".card .release")).to_contain_text("added cluster search")
         self.expect_to_fit_a_phone()
         expect(notices).to_contain_text("A release would send")
         expect(notices).to_contain_text("added cluster search")

@@ -2,12 +2,13 @@
 //! of the machine.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use crate::program::{self, Profile};
-use crate::python;
 use crate::workspace::{Workspace, capture, succeed};
+use crate::{python, tools};
 
 /// Names of Chromium's binary in Linux distributions.
 const BROWSERS: &[&str] = &[
@@ -25,27 +26,33 @@ assert f'playwright=={importlib.metadata.version(\"playwright\")}\\n' in pinned
 ";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    script(workspace, "tests/page/test_page.py", Profile::Test)
+    tools::require(workspace, "protoc")?;
+    tools::require(workspace, "etcd")?;
+    let (mut tests, browser) = python(workspace, Profile::Test)?;
+    tests.args(["-m", "unittest", "discover", "tests/page"]);
+    succeed(tests.env("PORTOLAN_BIN", program::cli_with_etcd(workspace)?))?;
+    Ok(browser.display().to_string())
 }
 
 /// Prints the times of the page with 10,000 nodes.
 pub(crate) fn measure(workspace: &Workspace) -> Result<()> {
-    script(workspace, "tests/page/measure.py", Profile::Release).map(drop)
+    let (mut script, _) = python(workspace, Profile::Release)?;
+    succeed(script.arg("tests/page/measure.py"))
 }
 
-fn script(workspace: &Workspace, path: &str, profile: Profile) -> Result<String> {
+/// An interpreter that finds Playwright, the browser and `fleet-server`. Also returns the path of the browser.
+fn python(workspace: &Workspace, profile: Profile) -> Result<(Command, PathBuf)> {
     let browser = browser(workspace).context("no Chromium; CHROMIUM_BIN can name a binary")?;
     let requirements = ["-r", "tests/page/requirements.txt"];
     let python = python::with_packages(workspace, "playwright", &requirements, CHECK)
         .context("no Playwright")?;
     let fleet = program::binary(workspace, "fleet-server", profile)?;
-    let mut tests = workspace.command(&python.to_string_lossy());
-    tests
-        .args(["-B", path])
+    let mut command = workspace.command(&python.to_string_lossy());
+    command
+        .arg("-B")
         .env("FLEET", fleet)
         .env("CHROMIUM_BIN", &browser);
-    succeed(&mut tests)?;
-    Ok(browser.display().to_string())
+    Ok((command, browser))
 }
 
 fn browser(workspace: &Workspace) -> Option<PathBuf> {

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
+use crate::adapters::COMMAND_WITH_ETCD;
 use crate::workspace::{Workspace, capture, succeed};
 
 /// The binaries that the lane `clients` runs. A gate builds a missing one itself, which only takes longer.
@@ -49,7 +50,17 @@ pub(crate) fn command(workspace: &Workspace, name: &str) -> Result<Command> {
 
 /// Builds a binary of the workspace and returns its path.
 pub(crate) fn binary(workspace: &Workspace, name: &str, profile: Profile) -> Result<PathBuf> {
-    let mut programs = Program::build(&mut build(workspace, &[name], profile))?.into_iter();
+    find(&mut build(workspace, &[name], profile), name)
+}
+
+/// Builds `portolan` with the `etcd` feature and returns its path.
+pub(crate) fn cli_with_etcd(workspace: &Workspace) -> Result<PathBuf> {
+    let mut cargo = build(workspace, &["portolan"], Profile::Test);
+    find(cargo.arg(COMMAND_WITH_ETCD), "portolan")
+}
+
+fn find(cargo: &mut Command, name: &str) -> Result<PathBuf> {
+    let mut programs = Program::build(cargo)?.into_iter();
     let program = programs.find(|program| program.name == name && !program.is_test);
     Ok(program
         .with_context(|| format!("cargo did not build {name}"))?

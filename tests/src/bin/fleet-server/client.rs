@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 
-use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
+use portolan::prelude::build;
 use portolan::types::envoy::service::discovery::v3::DeltaDiscoveryResponse;
 use portolan_tests::{Delta, TestError};
 
@@ -28,6 +29,21 @@ pub(crate) async fn connect(server: SocketAddr, nodes: &[String]) -> Result<(), 
     Ok(())
 }
 
+/// Connects these nodes to a server that groups them by their clusters.
+pub(crate) async fn join(server: SocketAddr, nodes: &[String]) -> Result<(), TestError> {
+    let channel = portolan_tests::connect(server).await?;
+    for id in nodes {
+        let node = build::node(id, crate::group_of(id));
+        let mut stream = Delta::open_as(channel.clone(), node, &[CLUSTER, LISTENER]).await?;
+        stream.subscribe(&ENDPOINT, &["*"]);
+        if id.ends_with("-tls") {
+            stream.subscribe(&SECRET, &[INVALID]);
+        }
+        tokio::spawn(follow(stream));
+    }
+    Ok(())
+}
+
 async fn follow(mut stream: Delta) {
     while let Ok(Some(response)) = stream.responses.message().await {
         answer(&stream, &response);
@@ -35,6 +51,9 @@ async fn follow(mut stream: Delta) {
 }
 
 fn answer(stream: &Delta, response: &DeltaDiscoveryResponse) {
+    if response.type_url == SECRET.as_str() && !response.resources.is_empty() {
+        return stream.nack(response, "the key is not valid");
+    }
     if response.type_url != CLUSTER.as_str() {
         return stream.ack(response);
     }

@@ -12,10 +12,12 @@
 //! | `["source", STATE]` | makes the source `away`, `invalid`, `silent` or `current` |
 //! | `["store", STATE]` | lets the decision store work, unless the state is `fails` |
 //! | `["connect", NODE…]` | connects nodes. The group of a node is its id up to the last `-` |
+//! | `["join", ADDRESS, NODE…]` | connects nodes to another xDS server, and waits for no response |
 //! | `["replica", NAME, ADDRESS]` | adds the nodes of another replica to the page |
 //!
 //! Clusters whose name starts with `invalid` have an invalid field, and clients NACK them. If the name starts with `slow`,
-//! clients do not answer. The group `grpc` has a listener for gRPC clients. The translator `fails`, `panics` or `hangs`
+//! clients do not answer. A node whose id ends in `-tls` requests the secret `invalid`, and NACKs it.
+//! The group `grpc` has a listener for gRPC clients. The translator `fails`, `panics` or `hangs`
 //! for a cluster with this name. The cluster `missing` has only a route, and `torn` a malformed body. A cluster has as
 //! many endpoints as a number after `*` in its name, or else one. The route to `slashless` matches no request.
 
@@ -117,6 +119,9 @@ async fn main() -> Result<(), TestError> {
             Some((name, [state])) if name == "source" => drop(source.send_replace(state.clone())),
             Some((name, [state])) if name == "store" => drop(store.send_replace(state == "fails")),
             Some((name, nodes)) if name == "connect" => client::connect(xds, nodes).await?,
+            Some((name, [address, nodes @ ..])) if name == "join" => {
+                client::join(address.parse()?, nodes).await?
+            }
             Some((name, [replica, address])) if name == "replica" => {
                 let replica = Replica::new(replica.as_str(), address)?;
                 replicas.send_modify(|replicas| replicas.push(replica));
