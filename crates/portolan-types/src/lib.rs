@@ -33,6 +33,8 @@
 //! - Each service has a client and a server module, for example
 //!   [`aggregated_discovery_service_client`](envoy::service::discovery::v3::aggregated_discovery_service_client). You
 //!   can use them with any transport, so this crate does not depend on tonic's.
+//! - The servers of the `services` feature replace invalid UTF-8 in a request's strings by U+FFFD, because Envoy copies
+//!   the bytes of its clients into them.
 //!
 //! # Features
 //!
@@ -97,6 +99,8 @@ mod any;
     reason = "generated as is; a protobuf message is open by nature, and enum values have no comments"
 )]
 mod generated;
+#[cfg(feature = "services")]
+mod lossy;
 mod secrets;
 
 /// The schema of every message in this crate, whichever features are on, as an encoded

@@ -10,7 +10,7 @@
 //! 3. Assigns the packages to the core set and the features (`xtask/codegen/src/families.rs`). Each feature compiles its own packages
 //!    and their dependencies, so no feature implies another. No code is generated for packages with only options.
 //! 4. Generates one file per package with clients and servers, the module tree, and `descriptors.bin`, which contains the linked schema
-//!    with options but without comments.
+//!    with options but without comments. `strings.rs` lists the strings in the requests of Envoy's other services.
 //! 5. Writes the validation rules of all messages as tables to `crates/portolan-consistency/src/schema/generated`. An unknown kind of
 //!    rule is an error.
 
@@ -25,6 +25,7 @@ mod rules;
 mod rust;
 mod schema;
 mod sources;
+mod strings;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -96,6 +97,7 @@ fn run() -> Result<()> {
 fn types(schema: &Schema) -> Result<Files> {
     let gates = families::gates(&Packages::of(&schema.files()))?;
     let mut files = rust::generate(&schema.files(), &gates, OWN_ANY)?;
+    strings::add(schema.pool(), &gates, &mut files)?;
     files.insert("descriptors.bin".to_owned(), schema.encode());
     Ok(files)
 }

@@ -1575,3 +1575,5 @@ pub mod xds {
         pub mod v3;
     }
 }
+#[cfg(feature = "services")]
+pub(crate) mod strings;

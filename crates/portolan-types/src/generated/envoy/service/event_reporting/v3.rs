@@ -157,7 +157,7 @@ pub mod event_reporting_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::lossy::LossyCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/envoy.service.event_reporting.v3.EventReportingService/StreamEvents",
             );
@@ -312,7 +312,7 @@ pub mod event_reporting_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StreamEventsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::lossy::LossyCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,

@@ -405,7 +405,7 @@ pub mod health_discovery_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::lossy::LossyCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/envoy.service.health.v3.HealthDiscoveryService/StreamHealthCheck",
             );
@@ -436,7 +436,7 @@ pub mod health_discovery_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::lossy::LossyCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/envoy.service.health.v3.HealthDiscoveryService/FetchHealthCheck",
             );
@@ -606,7 +606,7 @@ pub mod health_discovery_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StreamHealthCheckSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::lossy::LossyCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
@@ -658,7 +658,7 @@ pub mod health_discovery_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchHealthCheckSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::lossy::LossyCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,

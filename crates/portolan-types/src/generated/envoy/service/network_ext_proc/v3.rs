@@ -265,7 +265,7 @@ pub mod network_external_processor_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::lossy::LossyCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/envoy.service.network_ext_proc.v3.NetworkExternalProcessor/Process",
             );
@@ -417,7 +417,7 @@ pub mod network_external_processor_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProcessSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::lossy::LossyCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,

@@ -160,7 +160,7 @@ pub mod tap_sink_service_client {
                         format!("Service was not ready: {}", e.into()),
                     )
                 })?;
-            let codec = tonic_prost::ProstCodec::default();
+            let codec = crate::lossy::LossyCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/envoy.service.tap.v3.TapSinkService/StreamTaps",
             );
@@ -303,7 +303,7 @@ pub mod tap_sink_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StreamTapsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
+                        let codec = crate::lossy::LossyCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
                                 accept_compression_encodings,
