@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use portolan_types::Any;
-use portolan_types::envoy::config::core::v3::substitution_format_string::Format;
+use portolan_types::envoy::config::core::v3::substitution_format_string::Format as Layout;
 use portolan_types::envoy::config::core::v3::{DataSource, SubstitutionFormatString, data_source};
 use portolan_types::envoy::extensions::access_loggers::file::v3::FileAccessLog;
 use portolan_types::envoy::extensions::access_loggers::file::v3::file_access_log::AccessLogFormat;
@@ -9,6 +9,7 @@ use portolan_types::prost_types::value::Kind;
 use portolan_types::prost_types::{Struct, Value};
 
 use super::config_source::grpc_service;
+use super::format::Format;
 use super::partial_messages::{CommonGrpcAccessLog, HttpGrpcAccessLog};
 
 /// An access log in Envoy's default format. `path` may be `/dev/stdout`.
@@ -26,10 +27,6 @@ pub fn file_access_log(path: impl Into<String>) -> FileAccessLog {
 /// Envoy sends its buffered entries every second, and drops entries while the service is unavailable. It never ends the stream, so
 /// the service must end it at shutdown. A change to `cluster` resets the stream, so use an [`eds_cluster`](super::eds_cluster) if
 /// its endpoints change.
-///
-/// prost rejects a whole batch if one `x-request-id` is not valid UTF-8. With
-/// [`with_edge_settings`](super::EdgeExt::with_edge_settings), Envoy replaces that header in requests from external clients,
-/// unless it rejects the request as malformed or redirects it to a normalized path.
 ///
 /// The result is a packed `HttpGrpcAccessLogConfig`, so it requires no Cargo feature. Set its other fields with a
 /// [patch](super#from-task-to-patch).
@@ -53,51 +50,49 @@ pub fn grpc_access_log(log_name: impl Into<String>, cluster: impl Into<String>) 
     })
 }
 
-/// Setters for access logs in files. The formats can have command operators such as `%RESPONSE_CODE%`.
-///
-/// Commands can read the proxy's environment, so do not pass a format that someone else wrote.
+/// Setters for access logs in files. Each [`Format`] can have commands such as `%RESPONSE_CODE%`.
 pub trait FileAccessLogExt: Sized {
     /// Writes entries in this format. It should end with a line break.
     #[must_use]
     #[doc(alias = "text_format_source", alias = "log_format")]
-    fn with_text_format(self, format: impl Into<String>) -> Self;
+    fn with_text_format(self, format: impl Into<Format>) -> Self;
 
     /// Writes each entry as a JSON object with these keys and values. Each key is text, and each value is a format.
     #[must_use]
-    fn with_json_format<K: Into<String>, V: Into<String>>(
+    fn with_json_format<K: Into<String>, V: Into<Format>>(
         self,
         fields: impl IntoIterator<Item = (K, V)>,
     ) -> Self;
 }
 
 impl FileAccessLogExt for FileAccessLog {
-    fn with_text_format(self, format: impl Into<String>) -> Self {
-        let text = data_source::Specifier::InlineString(format.into());
+    fn with_text_format(self, format: impl Into<Format>) -> Self {
+        let text = data_source::Specifier::InlineString(format.into().0);
         with_format(
             self,
-            Format::TextFormatSource(DataSource {
+            Layout::TextFormatSource(DataSource {
                 specifier: Some(text),
                 ..DataSource::default()
             }),
         )
     }
 
-    fn with_json_format<K: Into<String>, V: Into<String>>(
+    fn with_json_format<K: Into<String>, V: Into<Format>>(
         self,
         fields: impl IntoIterator<Item = (K, V)>,
     ) -> Self {
         let text = |value: V| Value {
-            kind: Some(Kind::StringValue(value.into())),
+            kind: Some(Kind::StringValue(value.into().0)),
         };
         let fields: BTreeMap<_, _> = fields
             .into_iter()
             .map(|(key, value)| (key.into(), text(value)))
             .collect();
-        with_format(self, Format::JsonFormat(Struct { fields }))
+        with_format(self, Layout::JsonFormat(Struct { fields }))
     }
 }
 
-fn with_format(mut log: FileAccessLog, format: Format) -> FileAccessLog {
+fn with_format(mut log: FileAccessLog, format: Layout) -> FileAccessLog {
     log.access_log_format = Some(AccessLogFormat::LogFormat(SubstitutionFormatString {
         format: Some(format),
         ..SubstitutionFormatString::default()

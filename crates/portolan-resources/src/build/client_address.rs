@@ -9,7 +9,7 @@ use portolan_types::envoy::extensions::filters::http::ratelimit::v3::RateLimit;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_filter::ConfigType;
 
-use super::rbac::{AddressOf, resolve_ranges};
+use super::address_rules::{AddressOf, resolve_ranges};
 use super::sealed::Sealed;
 
 /// The setter for connection managers behind load balancers.
@@ -59,21 +59,50 @@ pub(super) fn is_chosen(manager: &HttpConnectionManager) -> bool {
 
 /// Makes the filters of a finished connection manager use the chosen address, or else that of the connection.
 pub(super) fn resolved(mut manager: HttpConnectionManager) -> HttpConnectionManager {
+    if !is_chosen(&manager) && filter_configs(&mut manager).any(|config| reads_descriptors(config))
+    {
+        manager.use_remote_address = Some(true);
+    }
     let address = if is_chosen(&manager) {
         AddressOf::Client
     } else {
         AddressOf::Connection
     };
-    for filter in &mut manager.http_filters {
-        let Some(ConfigType::TypedConfig(config)) = &mut filter.config_type else {
-            continue;
-        };
-        resolve_ranges(config, address);
-        if address == AddressOf::Connection && reads_descriptors(config) {
-            manager.use_remote_address = Some(true);
-        }
-    }
+    resolve_filters(&mut manager, address);
     manager
+}
+
+/// Makes the rules of a manager in a listener read the address that the manager determines. Returns whether the manager has changed.
+///
+/// If the user has not chosen that address, the manager gets 0 trusted hops. Its rules then read the address in the PROXY header, or
+/// that of the connection on a listener without the protocol.
+pub(super) fn use_client_address(manager: &mut HttpConnectionManager) -> bool {
+    if is_chosen(manager) {
+        return resolve_filters(manager, AddressOf::Client);
+    }
+    let has_ranges = resolve_filters(manager, AddressOf::ClientInsteadOfConnection);
+    if has_ranges {
+        manager.use_remote_address = Some(true);
+    }
+    has_ranges
+}
+
+fn resolve_filters(manager: &mut HttpConnectionManager, address: AddressOf) -> bool {
+    let mut has_changed = false;
+    for config in filter_configs(manager) {
+        has_changed |= resolve_ranges(config, address);
+    }
+    has_changed
+}
+
+fn filter_configs(manager: &mut HttpConnectionManager) -> impl Iterator<Item = &mut Any> {
+    let upgrades = manager.upgrade_configs.iter_mut();
+    let of_upgrades = upgrades.flat_map(|upgrade| &mut upgrade.filters);
+    let filters = manager.http_filters.iter_mut().chain(of_upgrades);
+    filters.filter_map(|filter| match &mut filter.config_type {
+        Some(ConfigType::TypedConfig(config)) => Some(config),
+        _ => None,
+    })
 }
 
 /// Whether a filter limits requests by descriptors. These are part of the routes, so any of them can have the address.

@@ -26,9 +26,10 @@ use portolan_types::envoy::extensions::upstreams::http::v3::http_protocol_option
 use prost::Message as _;
 
 use super::duration::duration;
+use super::health::follow_http2;
 use super::proxy_protocol::keeping_header;
 use super::tls::tls_socket;
-use super::{address, ads, config_source, endpoint, grpc_authority};
+use super::{address, ads, config_source, endpoint, grpc_authority, health_host};
 
 /// The key of the HTTP options in `typed_extension_protocol_options`.
 pub(super) const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
@@ -136,7 +137,7 @@ fn policy(package: &str, message: &str, config: Vec<u8>) -> Policy {
 
 /// Setters for clusters.
 pub trait ClusterExt: Sized {
-    /// Uses HTTP/2 for the endpoints, as gRPC services require. gRPC clients do not need it.
+    /// Uses HTTP/2 for the endpoints and their HTTP health checks, as gRPC services require. gRPC clients do not need it.
     ///
     /// Through TLS, a gRPC service also needs [`with_alpn(["h2"])`](super::UpstreamTlsExt::with_alpn).
     #[must_use]
@@ -163,10 +164,8 @@ pub trait ClusterExt: Sized {
 
     /// Adds a health check, such as [`http_health_check`](super::http_health_check). gRPC clients ignore it.
     ///
-    /// **Envoy then keeps using an endpoint that you remove from the assignment, for as long as it passes the check.** That holds for
-    /// an empty assignment too. It protects you from a registry that loses endpoints by mistake. But a removal no longer ends the
-    /// traffic, even if another service has taken over the address. If your registry is reliable, set the cluster's field
-    /// `ignore_health_on_host_removal`, and Envoy drops a removed endpoint at once.
+    /// Envoy drops an endpoint as soon as you remove it from the assignment, because another service may take over its address. To
+    /// keep it for as long as it passes the check, set the cluster's `ignore_health_on_host_removal` to `false` afterwards.
     #[must_use]
     #[doc(alias = "health_checks")]
     fn with_health_check(self, check: HealthCheck) -> Self;
@@ -216,11 +215,19 @@ impl ClusterExt for Cluster {
     }
 
     fn with_health_check(mut self, mut check: HealthCheck) -> Self {
-        if let Some(HealthChecker::GrpcHealthCheck(grpc)) = &mut check.health_checker
-            && grpc.authority.is_empty()
-        {
-            grpc.authority = grpc_authority::for_cluster(&self.name);
+        match &mut check.health_checker {
+            Some(HealthChecker::GrpcHealthCheck(grpc)) if grpc.authority.is_empty() => {
+                grpc.authority = grpc_authority::for_cluster(&self.name);
+            }
+            Some(HealthChecker::HttpHealthCheck(http)) if http.host.is_empty() => {
+                http.host = health_host::for_cluster(&self.name);
+            }
+            _ => {}
         }
+        if http2_options(&self).is_some() {
+            follow_http2(&mut check);
+        }
+        self.ignore_health_on_host_removal = true;
         self.health_checks.push(check);
         self
     }
@@ -268,6 +275,7 @@ pub(super) fn with_http2_options(
     };
     let all = &mut cluster.typed_extension_protocol_options;
     all.insert(HTTP_OPTIONS.to_owned(), Any::pack(&options));
+    cluster.health_checks.iter_mut().for_each(follow_http2);
     cluster
 }
 

@@ -5,12 +5,12 @@ use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::core::v3::Http2ProtocolOptions;
 use portolan_types::envoy::config::core::v3::http_protocol_options::HeadersWithUnderscoresAction;
 use portolan_types::envoy::config::listener::v3::Listener;
-use portolan_types::envoy::config::listener::v3::filter::ConfigType;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 
 use super::client_address;
 use super::cluster::{http2_options, with_http2_options};
 use super::duration::duration;
+use super::listener::filter_configs;
 use super::sealed::Sealed;
 
 const KIB: u32 = 1024;
@@ -46,12 +46,10 @@ impl EdgeExt for Listener {
     fn with_edge_settings(mut self) -> Self {
         self.per_connection_buffer_limit_bytes
             .get_or_insert(BUFFER_LIMIT);
-        let chains = self.filter_chains.iter_mut();
-        let chains = chains.chain(&mut self.default_filter_chain);
-        for filter in chains.flat_map(|chain| &mut chain.filters) {
-            if let Some(ConfigType::TypedConfig(config)) = &mut filter.config_type
-                && let Ok(manager) = config.unpack::<HttpConnectionManager>()
-            {
+        for config in filter_configs(&mut self) {
+            if let Ok(mut manager) = config.unpack::<HttpConnectionManager>() {
+                // The edge settings choose 0 hops, so a later `with_proxy_protocol` would take the present rules for the user's choice.
+                client_address::use_client_address(&mut manager);
                 *config = Any::pack(&manager.with_edge_settings());
             }
         }

@@ -50,6 +50,34 @@ pub(super) fn response_header_name(name: &str) -> String {
     escaped
 }
 
+/// Percent-encodes the characters that a path cannot contain (RFC 3986, section 3.3). Envoy copies a replacement into the request line
+/// unchanged, where a space ends the target and a `?` starts the query.
+pub(super) fn escaped_path(path: &str) -> String {
+    percent_encoded(path, b"")
+}
+
+/// Like [`escaped_path`], for the end of a `location`, which can have a query and a fragment.
+pub(super) fn escaped_location(path: &str) -> String {
+    percent_encoded(path, b"?#")
+}
+
+fn percent_encoded(text: &str, also_allowed: &[u8]) -> String {
+    let bytes = text.as_bytes();
+    let mut encoded = String::with_capacity(text.len());
+    for (at, &byte) in bytes.iter().enumerate() {
+        let starts_escape = matches!(&bytes[at..], [b'%', high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+        let is_allowed = byte.is_ascii_alphanumeric()
+            || b"/-._~!$&'()*+,;=:@".contains(&byte)
+            || also_allowed.contains(&byte);
+        if is_allowed || starts_escape {
+            encoded.push(char::from(byte));
+        } else {
+            encoded += &format!("%{byte:02X}");
+        }
+    }
+    encoded
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -84,6 +112,21 @@ mod tests {
             "DYNAMIC_METADATA(a) %DYNAMIC_METADATA%",
         ] {
             assert_eq!(literal_format(text), text.replace('%', "%%"));
+        }
+    }
+
+    #[test]
+    fn a_path_is_percent_encoded_once() {
+        for (text, path, location) in [
+            ("/café menu", "/caf%C3%A9%20menu", "/caf%C3%A9%20menu"),
+            ("/caf%C3%a9", "/caf%C3%a9", "/caf%C3%a9"),
+            ("/100%/%4", "/100%25/%254", "/100%25/%254"),
+            ("/a?b=c#d", "/a%3Fb=c%23d", "/a?b=c#d"),
+            ("/\\a\r\n", "/%5Ca%0D%0A", "/%5Ca%0D%0A"),
+            ("/v1/a:b;c=@~", "/v1/a:b;c=@~", "/v1/a:b;c=@~"),
+        ] {
+            assert_eq!(escaped_path(text), path);
+            assert_eq!(escaped_location(text), location);
         }
     }
 }

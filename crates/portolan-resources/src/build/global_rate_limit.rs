@@ -56,9 +56,6 @@ pub fn limit_by_address() -> Action {
 }
 
 /// An entry of a rate limit descriptor: the value of a request header. Requests without the header are not limited.
-///
-/// **A client can evade all limits of its request with a value that is not valid UTF-8**, because a service that uses prost cannot
-/// decode the call. Set the filter's `failure_mode_deny`, or reject such values in an earlier route.
 #[must_use]
 pub fn limit_by_header(key: impl Into<String>, header: impl Into<String>) -> Action {
     action(ActionSpecifier::RequestHeaders(RequestHeaders {

@@ -4,14 +4,13 @@ use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
 use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 
 use super::escape::{literal_format, response_header_name};
+use super::format::Format;
 use super::sealed::Sealed;
 
 /// Changes headers for a route, a virtual host, a route configuration, or one cluster of a weighted route.
 ///
-/// **Each value is a format.** It can have command operators such as `%DOWNSTREAM_REMOTE_ADDRESS%`, so write `%%` for a percent sign.
-/// To append a value, or to set one that someone else wrote, use [`LiteralHeadersExt`]. Commands can read the proxy's environment,
-/// and doubling each `%` does not disable all of them. If rustc cannot find a literal setter and suggests one of these, import
-/// [`all_setters`](super::all_setters) instead.
+/// Each value is a [`Format`], which can have commands such as `%DOWNSTREAM_REMOTE_ADDRESS%`. To append a value, or to set one from
+/// your model, use [`LiteralHeadersExt`].
 ///
 /// A name is text. In the name of a response header, a colon, a space or a control character is percent-encoded, so that it cannot
 /// set another header.
@@ -33,21 +32,20 @@ use super::sealed::Sealed;
 /// # drop(route);
 /// ```
 pub trait HeadersExt: Sealed {
-    /// Sets a header of the request to the backend. `value` is a format. The backend never sees a value that the client sent, even
-    /// if `value` is empty.
+    /// Sets a header of the request to the backend. The backend never sees a value that the client sent, even if `value` is empty.
     #[must_use]
     #[doc(alias = "request_headers_to_add")]
-    fn with_request_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
+    fn with_request_header(self, name: impl Into<String>, value: impl Into<Format>) -> Self;
 
     /// Removes a header from the request to the backend.
     #[must_use]
     #[doc(alias = "request_headers_to_remove")]
     fn without_request_header(self, name: impl Into<String>) -> Self;
 
-    /// Sets a header of the response, and replaces the values that the backend sent. `value` is a format.
+    /// Sets a header of the response, and replaces the values that the backend sent.
     #[must_use]
     #[doc(alias = "response_headers_to_add")]
-    fn with_response_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
+    fn with_response_header(self, name: impl Into<String>, value: impl Into<Format>) -> Self;
 
     /// Removes a header from the response.
     #[must_use]
@@ -90,8 +88,8 @@ pub trait LiteralHeadersExt: Sealed {
 macro_rules! headers {
     ($($message:ty)*) => {$(
         impl HeadersExt for $message {
-            fn with_request_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-                set(&mut self.request_headers_to_add, name.into(), value.into());
+            fn with_request_header(mut self, name: impl Into<String>, value: impl Into<Format>) -> Self {
+                set(&mut self.request_headers_to_add, name.into(), value.into().0);
                 self
             }
 
@@ -102,9 +100,9 @@ macro_rules! headers {
                 self
             }
 
-            fn with_response_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+            fn with_response_header(mut self, name: impl Into<String>, value: impl Into<Format>) -> Self {
                 let name = response_header_name(&name.into());
-                set(&mut self.response_headers_to_add, name, value.into());
+                set(&mut self.response_headers_to_add, name, value.into().0);
                 self
             }
 
@@ -118,11 +116,11 @@ macro_rules! headers {
 
         impl LiteralHeadersExt for $message {
             fn with_literal_request_header(self, name: impl Into<String>, value: impl AsRef<str>) -> Self {
-                self.with_request_header(name, literal_format(value.as_ref()))
+                self.with_request_header(name, Format(literal_format(value.as_ref())))
             }
 
             fn with_literal_response_header(self, name: impl Into<String>, value: impl AsRef<str>) -> Self {
-                self.with_response_header(name, literal_format(value.as_ref()))
+                self.with_response_header(name, Format(literal_format(value.as_ref())))
             }
 
             fn with_appended_request_header(mut self, name: impl Into<String>, value: impl AsRef<str>) -> Self {

@@ -3,13 +3,17 @@ use std::time::Duration;
 use portolan_types::envoy::config::cluster::v3::OutlierDetection;
 use portolan_types::envoy::config::core::v3::HealthCheck;
 use portolan_types::envoy::config::core::v3::health_check::{
-    GrpcHealthCheck, HealthChecker, HttpHealthCheck, TcpHealthCheck,
+    GrpcHealthCheck, HealthChecker, HttpHealthCheck, TcpHealthCheck, TlsOptions,
 };
+use portolan_types::envoy::r#type::v3::CodecClientType;
 
 use super::InvalidSetting;
 use super::duration::duration;
 
 /// Requests `path` from each endpoint. The endpoint is healthy if it responds with 200.
+///
+/// The check uses HTTP/2 in a cluster [with HTTP/2](super::ClusterExt::with_http2), unless you call
+/// [`with_http1`](HealthCheckExt::with_http1).
 ///
 /// All health checks begin with an interval of 5 s and a timeout of 1 s. Three failures make an endpoint unhealthy, and
 /// two successes make it healthy again.
@@ -90,6 +94,12 @@ pub trait HealthCheckExt: Sized {
     /// Sets how long a check may take.
     #[must_use]
     fn with_timeout(self, timeout: Duration) -> Self;
+
+    /// Sends an HTTP check in HTTP/1.1 even if the cluster uses HTTP/2, as a separate health port may require. Through TLS, the check
+    /// then offers only `http/1.1`. It has no effect on other checks. Default: the protocol of the cluster.
+    #[must_use]
+    #[doc(alias = "codec_client_type")]
+    fn with_http1(self) -> Self;
 }
 
 impl HealthCheckExt for HealthCheck {
@@ -106,6 +116,41 @@ impl HealthCheckExt for HealthCheck {
         self.timeout = Some(duration(timeout));
         self
     }
+
+    fn with_http1(mut self) -> Self {
+        if let Some(HealthChecker::HttpHealthCheck(http)) = &mut self.health_checker {
+            http.set_codec_client_type(CodecClientType::Http1);
+            // HTTP/1 is the codec's default, so only this list records the choice.
+            self.tls_options = Some(offering("http/1.1"));
+        }
+        self
+    }
+}
+
+/// Switches an HTTP check of an HTTP/2 cluster to that protocol, unless the user has chosen one.
+pub(super) fn follow_http2(check: &mut HealthCheck) {
+    let Some(HealthChecker::HttpHealthCheck(http)) = &mut check.health_checker else {
+        return;
+    };
+    let offered = check
+        .tls_options
+        .as_ref()
+        .map_or(&[][..], |tls| &tls.alpn_protocols);
+    let excludes_http2 = !offered.is_empty() && !offered.iter().any(|protocol| protocol == "h2");
+    if excludes_http2 || http.codec_client_type() != CodecClientType::Http1 {
+        return;
+    }
+    http.set_codec_client_type(CodecClientType::Http2);
+    // Envoy offers `h2` by default for requests, but not for checks.
+    if offered.is_empty() {
+        check.tls_options = Some(offering("h2"));
+    }
+}
+
+fn offering(protocol: &str) -> TlsOptions {
+    TlsOptions {
+        alpn_protocols: vec![protocol.to_owned()],
+    }
 }
 
 fn of(checker: HealthChecker) -> HealthCheck {
@@ -121,7 +166,11 @@ fn of(checker: HealthChecker) -> HealthCheck {
 
 #[cfg(test)]
 mod tests {
+    use portolan_types::envoy::config::cluster::v3::Cluster;
+
     use super::*;
+    use crate::build::gateway::HealthHostExt as _;
+    use crate::build::{ClusterExt as _, eds_cluster};
 
     #[test]
     fn a_failure_percentage_is_from_1_to_99() {
@@ -139,5 +188,49 @@ mod tests {
         check.no_traffic_interval = seconds(60);
         check = check.with_interval(Duration::from_secs(3));
         assert_eq!(check.no_traffic_interval, seconds(60));
+    }
+
+    fn http_check_of(cluster: &Cluster) -> &HttpHealthCheck {
+        match &cluster.health_checks[0].health_checker {
+            Some(HealthChecker::HttpHealthCheck(http)) => http,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn an_http_check_follows_http2_in_any_order_unless_it_chooses_http1() {
+        let web = || eds_cluster("web");
+        let plain = web().with_health_check(http_health_check("/"));
+        assert_eq!(plain.health_checks, [http_health_check("/")]);
+        for (check, codec, protocol) in [
+            (http_health_check("/"), CodecClientType::Http2, "h2"),
+            (
+                http_health_check("/").with_http1(),
+                CodecClientType::Http1,
+                "http/1.1",
+            ),
+        ] {
+            let cluster = web().with_http2().with_health_check(check.clone());
+            assert_eq!(cluster, web().with_health_check(check).with_http2());
+            assert_eq!(http_check_of(&cluster).codec_client_type(), codec);
+            assert_eq!(
+                cluster.health_checks[0].tls_options,
+                Some(offering(protocol))
+            );
+        }
+    }
+
+    #[test]
+    fn an_http_check_gets_a_valid_host_unless_it_has_one() {
+        let host = |check| {
+            http_check_of(&eds_cluster("shop/cart").with_health_check(check))
+                .host
+                .clone()
+        };
+        assert_eq!(host(http_health_check("/")), "shop-cart");
+        assert_eq!(
+            host(http_health_check("/").with_host("a.example")),
+            "a.example"
+        );
     }
 }

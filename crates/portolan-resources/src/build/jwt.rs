@@ -20,6 +20,9 @@ use super::route::prefix_match;
 /// The name of the only provider. Only the rule of the same filter refers to it.
 const PROVIDER: &str = "provider";
 
+/// Replaces an empty issuer, with which Envoy would accept any. RFC 2606 reserves the domain.
+const NO_ISSUER: &str = "https://no-issuer.invalid";
+
 /// An HTTP filter that denies requests without a valid JWT of this provider. For several issuers, use [`jwt_per_route`].
 ///
 /// To exempt a route, disable the filter there with [`FilterConfigExt::without_filter`](super::FilterConfigExt). Before Envoy
@@ -121,20 +124,24 @@ pub fn require_jwt(requirement: impl Into<String>) -> PerRouteConfig {
 
 /// An issuer of JWTs. Envoy requests its keys from the URL `jwks` through `cluster`, within 5 s.
 ///
-/// With an empty `issuer`, Envoy accepts each JWT that these keys have signed.
+/// An empty `issuer` matches no JWT. To accept each JWT that these keys have signed, clear the `issuer` field of the result.
 #[must_use]
 pub fn jwt_provider(
     issuer: impl Into<String>,
     jwks: impl Into<String>,
     cluster: impl Into<String>,
 ) -> JwtProvider {
+    let mut issuer = issuer.into();
+    if issuer.is_empty() {
+        NO_ISSUER.clone_into(&mut issuer);
+    }
     let uri = HttpUri {
         uri: jwks.into(),
         timeout: Some(duration(Duration::from_secs(5))),
         http_upstream_type: Some(HttpUpstreamType::Cluster(cluster.into())),
     };
     JwtProvider {
-        issuer: issuer.into(),
+        issuer,
         jwks_source_specifier: Some(JwksSourceSpecifier::RemoteJwks(RemoteJwks {
             http_uri: Some(uri),
             ..RemoteJwks::default()
@@ -154,5 +161,17 @@ impl JwtProviderExt for JwtProvider {
     fn with_audiences<S: Into<String>>(mut self, audiences: impl IntoIterator<Item = S>) -> Self {
         self.audiences = audiences.into_iter().map(Into::into).collect();
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_empty_issuer_is_replaced() {
+        let issuer = |given| jwt_provider(given, "https://a.example/keys", "keys").issuer;
+        assert_eq!(issuer(""), NO_ISSUER);
+        assert_eq!(issuer("https://a.example"), "https://a.example");
     }
 }

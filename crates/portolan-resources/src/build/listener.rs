@@ -2,6 +2,7 @@ use std::net::SocketAddr;
 
 use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::TrafficDirection;
+use portolan_types::envoy::config::listener::v3::filter::ConfigType;
 use portolan_types::envoy::config::listener::v3::{
     ApiListener, Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter,
 };
@@ -116,7 +117,8 @@ pub fn filter_chain(filters: impl IntoIterator<Item = Filter>) -> FilterChain {
 /// A filter chain for HTTP.
 ///
 /// Unless the manager has [trusted hops](super::TrustedHopsExt::with_trusted_hops), its [`remote_range`](super::remote_range)
-/// rules and its [rate limits](super::limit_by_address) use the address of the connection.
+/// rules and its [rate limits](super::limit_by_address) use the address of the connection, or the one from the listener's
+/// [PROXY protocol](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol).
 #[must_use]
 pub fn http_filter_chain(manager: &HttpConnectionManager) -> FilterChain {
     filter_chain([network_filter(
@@ -150,6 +152,17 @@ impl FilterChainExt for FilterChain {
         conditions.server_names = names.into_iter().map(Into::into).collect();
         self
     }
+}
+
+/// The configuration of each network filter, also in the default chain.
+pub(super) fn filter_configs(listener: &mut Listener) -> impl Iterator<Item = &mut Any> {
+    let chains = listener.filter_chains.iter_mut();
+    let chains = chains.chain(&mut listener.default_filter_chain);
+    let filters = chains.flat_map(|chain| &mut chain.filters);
+    filters.filter_map(|filter| match &mut filter.config_type {
+        Some(ConfigType::TypedConfig(config)) => Some(config),
+        _ => None,
+    })
 }
 
 fn tls_inspector(chains: &[FilterChain]) -> Option<ListenerFilter> {

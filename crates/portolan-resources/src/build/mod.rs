@@ -7,10 +7,10 @@
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
 //! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
 //!
-//! An argument is text, unless its name or its description says that it is a format, a regex, a wildcard or a file. `SECURITY.md` in
+//! An argument is text, unless it is a [`Format`], or its name or its description says that it is a regex, a wildcard or a file. `SECURITY.md` in
 //! the repository lists the builders that may take the text of a tenant.
 //!
-//! Envoy sends the cluster name as the `:authority` of its gRPC calls and gRPC health checks. If the name is not a valid authority,
+//! Envoy sends the cluster name as the `:authority` of its gRPC calls and health checks. If the name is not a valid authority,
 //! the builders derive one: `platform/authorizer` becomes `platform-authorizer`.
 //!
 //! The builders are written for Envoy, and proxyless gRPC clients read only a part of its API. For them, use [`api_listener`],
@@ -46,6 +46,7 @@
 
 mod access_log;
 mod address;
+mod address_rules;
 mod bootstrap;
 mod circuit_breaker;
 mod client_address;
@@ -65,12 +66,14 @@ mod ext_authz;
 mod ext_proc;
 mod extension;
 mod filter_config;
+mod format;
 pub mod gateway;
 mod global_rate_limit;
 pub mod grpc;
 mod grpc_authority;
 mod headers;
 mod health;
+mod health_host;
 mod jwt;
 mod listener;
 mod name;
@@ -126,12 +129,15 @@ pub use ext_authz::{ext_authz, ext_authz_context, http_ext_authz, require_ext_au
 pub use ext_proc::ext_proc;
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
 pub use filter_config::FilterConfigExt;
+pub use format::Format;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};
 pub use headers::HeadersExt;
 pub use health::{
     HealthCheckExt, grpc_health_check, grpc_outlier_detection, http_health_check,
     outlier_detection, tcp_health_check,
 };
+#[doc(hidden)]
+pub use health_host::is_valid_host_header;
 pub use jwt::{JwtProviderExt, jwt_authentication, jwt_per_route, jwt_provider, require_jwt};
 pub use listener::{
     FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, api_listener, filter_chain,
@@ -184,6 +190,7 @@ pub mod all_setters {
 
 /// The basic setters, which the prelude also imports. [`all_setters`] adds those of [`gateway`], [`tcp`] and [`grpc`].
 pub mod setters {
+    pub use super::headers::LiteralHeadersExt as _;
     pub use super::{
         AuthorityExt as _, BootstrapExt as _, CircuitBreakerExt as _, ClusterExt as _,
         CorsPolicyExt as _, DownstreamTlsExt as _, EdgeExt as _, EndpointHealthExt as _,

@@ -1,8 +1,8 @@
 use portolan_types::envoy::config::listener::v3::Filter;
 use portolan_types::envoy::config::rbac::v3::Policy;
 
+use super::address_rules::{AddressOf, resolve_policy};
 use super::partial_messages::NetworkRbac;
-use super::rbac::{AddressOf, resolve_policy};
 use super::{network_filter, rbac};
 
 /// A network filter that closes the connections that no policy allows. Put it before a [`tcp_proxy`](super::tcp_proxy). `name` is the
@@ -15,8 +15,8 @@ use super::{network_filter, rbac};
 /// The rules are part of the listener. After a change, open connections keep the old rules until Envoy's drain time has passed. For
 /// HTTP, use [`rbac_per_route`](super::rbac_per_route) instead.
 ///
-/// Behind a load balancer with the PROXY protocol, a [`remote_range`](super::remote_range) here denies each client, unless the range
-/// also contains the load balancer. Use [`network_rbac_with_proxy_protocol`] there.
+/// On a listener [with the PROXY protocol](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol), a
+/// [`remote_range`](super::remote_range) matches the address in the header.
 #[must_use]
 pub fn network_rbac<S: Into<String>>(
     name: impl Into<String>,
@@ -30,14 +30,13 @@ pub fn network_rbac<S: Into<String>>(
 }
 
 /// Like [`network_rbac`], but each [`remote_range`](super::remote_range) matches the address in the PROXY header of the connection.
-/// The listener needs [`with_proxy_protocol`](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol). Without it, the address is
-/// that of the load balancer.
+/// Use it where [`with_proxy_protocol`](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol) cannot reach the filter: in ECDS, or
+/// in a chain that you add afterwards. Without the protocol, the address is that of the load balancer.
 ///
 /// **Trust only your own load balancer to send a PROXY header.** Each peer that reaches the listener can claim any address, so
 /// close the port to all others. The load balancer must write the header itself, and not forward one from its client.
 ///
-/// No HTTP header changes the result. For the rules of HTTP requests, use [`rbac()`] with `remote_range`, and give the connection
-/// manager [`with_trusted_hops(0)`](super::TrustedHopsExt::with_trusted_hops).
+/// No HTTP header changes the result.
 ///
 /// As with `network_rbac`, a denied client receives all that the server sends **until the client's first byte**.
 ///

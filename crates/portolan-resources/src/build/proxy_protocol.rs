@@ -1,11 +1,16 @@
+use portolan_types::Any;
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::core::v3::proxy_protocol_config::Version;
 use portolan_types::envoy::config::core::v3::{TransportSocket, transport_socket as socket};
 use portolan_types::envoy::config::listener::v3::{
     Listener, ListenerFilter, listener_filter as filter,
 };
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 use portolan_types::envoy::extensions::transport_sockets::raw_buffer::v3::RawBuffer;
 
+use super::address_rules::{AddressOf, resolve_ranges};
+use super::client_address::use_client_address;
+use super::listener::filter_configs;
 use super::partial_messages::{ProxyProtocolFilter, ProxyProtocolTransport};
 use super::sealed::Sealed;
 use super::{listener_filter, transport_socket};
@@ -18,9 +23,10 @@ pub trait ListenerProxyProtocolExt: Sealed {
     /// **Only your load balancer may be able to reach this listener.** Envoy believes each header, so any other peer could
     /// claim any address.
     ///
-    /// Access rules use the address from the header only if you choose so. For TCP, use
-    /// [`network_rbac_with_proxy_protocol`](super::network_rbac_with_proxy_protocol). For HTTP, give the connection manager
-    /// [`with_trusted_hops(0)`](super::TrustedHopsExt::with_trusted_hops).
+    /// Each [`remote_range`](super::remote_range) in the RBAC filters of the listener's present chains then matches the address from
+    /// the header. For this, a connection manager with such a rule gets 0 [trusted hops](super::TrustedHopsExt::with_trusted_hops),
+    /// unless it has its own. Set the hops yourself to keep a `direct_remote_ip`, which matches the load balancer. The setter does not
+    /// reach the overrides of routes, or filters from ECDS.
     ///
     /// Envoy NACKs it on a UDP listener, and gRPC servers do not read the protocol.
     #[must_use]
@@ -38,6 +44,15 @@ impl ListenerProxyProtocolExt for Listener {
             ),
         };
         self.listener_filters.insert(0, reader);
+        // The other end of each connection is now the load balancer, which a private range would admit with all its clients.
+        for config in filter_configs(&mut self) {
+            resolve_ranges(config, AddressOf::Client);
+            if let Ok(mut manager) = config.unpack::<HttpConnectionManager>()
+                && use_client_address(&mut manager)
+            {
+                *config = Any::pack(&manager);
+            }
+        }
         self
     }
 }
@@ -56,9 +71,6 @@ pub trait ClusterProxyProtocolExt: Sealed {
     ///
     /// The header precedes the TLS handshake, whether you call [`with_tls`](super::ClusterExt::with_tls) before or after this
     /// setter. It also precedes the sockets that the cluster has in `transport_socket_matches` so far.
-    ///
-    /// A later patch that gives `transport_socket` a TLS `@type` replaces the whole socket, which drops both the header and your earlier
-    /// TLS settings. Patch the TLS context before you pass it to `with_tls`.
     ///
     /// An endpoint that does not expect the header reads it as data from the client. HTTP clients no longer share the connections
     /// to an endpoint, so prefer `x-forwarded-for` for them. gRPC clients NACK it, and UDP datagrams get no header.
@@ -134,11 +146,15 @@ fn plain_text() -> TransportSocket {
 #[cfg(test)]
 mod tests {
     use portolan_types::envoy::config::cluster::v3::cluster::TransportSocketMatch;
+    use portolan_types::envoy::config::core::v3::CidrRange;
+    use portolan_types::envoy::config::listener::v3::{Filter, FilterChain, filter as network};
+    use portolan_types::envoy::config::rbac::v3::principal::Identifier;
+    use portolan_types::envoy::config::rbac::v3::{Policy, Principal};
 
     use super::ProxyProtocolVersion::{V1, V2};
     use super::*;
     use crate::build::setters::*;
-    use crate::build::{eds_cluster, filter_chain, listener, upstream_tls};
+    use crate::build::{self, eds_cluster, filter_chain, listener, upstream_tls};
 
     fn inner(outer: Option<&TransportSocket>) -> Option<TransportSocket> {
         as_wrapper(outer?)?.transport_socket
@@ -189,5 +205,82 @@ mod tests {
             .as_ref();
         assert_eq!(inner(matched), tls);
         assert_eq!(inner(cluster.transport_socket.as_ref()), Some(plain_text()));
+    }
+
+    fn private() -> [(&'static str, Policy); 1] {
+        let range = build::remote_range([10, 0, 0, 0].into(), 8);
+        [("private", build::rbac_policy([range]))]
+    }
+
+    fn guarded(policies: [(&str, Policy); 1]) -> HttpConnectionManager {
+        build::http_connection_manager("routes").with_filter("rbac", &build::rbac(policies))
+    }
+
+    fn listener_of(chain: FilterChain) -> Listener {
+        listener("l", ([0, 0, 0, 0], 80).into(), [chain])
+    }
+
+    fn http(manager: &HttpConnectionManager) -> Listener {
+        listener_of(build::http_filter_chain(manager))
+    }
+
+    #[test]
+    fn http_rules_read_the_header_as_with_0_trusted_hops() {
+        let limited = guarded(private()).with_filter("limit", &build::global_rate_limit("d", "c"));
+        for manager in [guarded(private()), limited] {
+            let explicit = http(&manager.clone().with_trusted_hops(0));
+            let expected = explicit.clone().with_proxy_protocol();
+            assert_eq!(expected.filter_chains, explicit.filter_chains);
+            assert_eq!(http(&manager).with_proxy_protocol(), expected);
+
+            let expected = expected.with_edge_settings();
+            assert_eq!(
+                http(&manager).with_proxy_protocol().with_edge_settings(),
+                expected
+            );
+            assert_eq!(
+                http(&manager).with_edge_settings().with_proxy_protocol(),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_manager_keeps_its_bytes_if_it_has_no_range_or_chooses_its_hops() {
+        let balancers = Principal {
+            identifier: Some(Identifier::DirectRemoteIp(CidrRange::default())),
+        };
+        for manager in [
+            guarded([("cart", build::rbac_policy([build::authenticated("cart")]))]),
+            guarded([("balancers", build::rbac_policy([balancers]))]).with_trusted_hops(0),
+            guarded(private()).with_trusted_hops(2),
+        ] {
+            let before = http(&manager);
+            assert_eq!(
+                before.clone().with_proxy_protocol().filter_chains,
+                before.filter_chains
+            );
+        }
+    }
+
+    #[test]
+    fn network_rules_read_the_header_and_keep_their_other_fields() {
+        const DELAY_DENY: &[u8] = b"\x42\x02\x08\x01";
+        let patched = |mut rules: Filter| {
+            if let Some(network::ConfigType::TypedConfig(config)) = &mut rules.config_type {
+                config.value = [&config.value[..], DELAY_DENY].concat().into();
+            }
+            filter_chain([rules])
+        };
+        let expected = patched(build::network_rbac_with_proxy_protocol("l", private()));
+        for chain in [
+            patched(build::network_rbac("l", private())),
+            expected.clone(),
+        ] {
+            assert_eq!(
+                listener_of(chain).with_proxy_protocol().filter_chains[0],
+                expected
+            );
+        }
     }
 }

@@ -1,6 +1,5 @@
 use std::net::IpAddr;
 
-use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::CidrRange;
 use portolan_types::envoy::config::rbac::v3::permission::Rule;
 use portolan_types::envoy::config::rbac::v3::principal::{Authenticated, Identifier, Set};
@@ -52,8 +51,7 @@ pub fn rbac_policy(principals: impl IntoIterator<Item = Principal>) -> Policy {
     let mut principals: Vec<_> = principals.into_iter().collect();
     // Clients NACK an empty list, and would keep the previous rule after its last principal was removed.
     if principals.is_empty() {
-        let all = principal(Identifier::Any(true));
-        principals.push(principal(Identifier::NotId(all.into())));
+        principals.push(nobody());
     }
     Policy {
         permissions: vec![permission(Rule::Any(true))],
@@ -62,14 +60,19 @@ pub fn rbac_policy(principals: impl IntoIterator<Item = Principal>) -> Policy {
     }
 }
 
-/// Clients whose certificate has this name as a URI, for example a SPIFFE ID, as a DNS name, or as its subject. So an empty name
-/// admits each certificate without a subject, which is usual for SPIFFE.
+/// Clients whose certificate has this name as a URI, for example a SPIFFE ID, as a DNS name, or as its subject. An empty name
+/// matches no client.
 ///
 /// The listener must validate client certificates, see
 /// [`DownstreamTlsExt::with_client_ca`](super::DownstreamTlsExt::with_client_ca), or for a gRPC server
 /// [`with_mutual_tls`](super::grpc::GrpcServerExt::with_mutual_tls).
 #[must_use]
 pub fn authenticated(name: impl Into<String>) -> Principal {
+    let name = name.into();
+    // Envoy would match each certificate without a subject, which is usual for SPIFFE.
+    if name.is_empty() {
+        return nobody();
+    }
     principal(Identifier::Authenticated(Authenticated {
         principal_name: Some(exactly(name)),
     }))
@@ -78,16 +81,16 @@ pub fn authenticated(name: impl Into<String>) -> Principal {
 /// Clients in a range of IP addresses. By default, a client cannot enter the range by sending a header.
 ///
 /// In a filter of a connection manager, [`http_filter_chain`](super::http_filter_chain) makes it match the address of the
-/// connection (`direct_remote_ip`). Behind a load balancer, that is the address of the load balancer, so set
-/// [trusted hops](super::TrustedHopsExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`).
+/// connection (`direct_remote_ip`). Behind an HTTP load balancer, that is the address of the load balancer, so set
+/// [trusted hops](super::TrustedHopsExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`). In the filters
+/// of a listener [with the PROXY protocol](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol), it matches the header's address.
 ///
 /// **Setting `use_remote_address` or `xff_num_trusted_hops` yourself, for example in a patch, also selects the forwarded address.** With
 /// `use_remote_address: false` or any trusted hop, a client that reaches Envoy directly can pass with a forged `x-forwarded-for`.
 ///
 /// In other places, such as the override of a route, the builders do not know the trusted hops. The principal then matches only if
 /// both the address of the connection and the forwarded address are in the range. To deny a range there, or to allow one behind a
-/// load balancer, create the `Principal` with `direct_remote_ip` or `remote_ip` yourself. For TCP connections behind a load
-/// balancer, use [`network_rbac_with_proxy_protocol`](super::network_rbac_with_proxy_protocol).
+/// load balancer, create the `Principal` with `direct_remote_ip` or `remote_ip` yourself.
 #[must_use]
 pub fn remote_range(address: IpAddr, prefix_length: u8) -> Principal {
     let range = CidrRange {
@@ -101,56 +104,6 @@ pub fn remote_range(address: IpAddr, prefix_length: u8) -> Principal {
     principal(Identifier::AndIds(Set {
         ids: both.map(principal).into(),
     }))
-}
-
-/// The address that a [`remote_range`] matches.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum AddressOf {
-    /// The other end of the TCP connection.
-    Connection,
-    /// The one that the connection manager determines. In a network filter, the one from the PROXY protocol.
-    Client,
-}
-
-/// Makes each [`remote_range`] in an RBAC filter match one address. Other filters and principals remain as they are.
-pub(super) fn resolve_ranges(config: &mut Any, address: AddressOf) {
-    let Ok(original) = config.unpack::<Rbac>() else {
-        return;
-    };
-    let mut filter = original.clone();
-    let rules = filter.rules.iter_mut().chain(&mut filter.shadow_rules);
-    for policy in rules.flat_map(|rules| rules.policies.values_mut()) {
-        resolve_policy(policy, address);
-    }
-    if filter != original {
-        *config = Any::pack(&filter);
-    }
-}
-
-pub(super) fn resolve_policy(policy: &mut Policy, address: AddressOf) {
-    for principal in &mut policy.principals {
-        resolve(principal, address);
-    }
-}
-
-fn resolve(principal: &mut Principal, address: AddressOf) {
-    if let Some(Identifier::AndIds(Set { ids })) = &principal.identifier
-        && let [connection, client] = &ids[..]
-        && let Some(Identifier::DirectRemoteIp(range)) = &connection.identifier
-        && matches!(&client.identifier, Some(Identifier::RemoteIp(same)) if same == range)
-    {
-        *principal = match address {
-            AddressOf::Connection => connection.clone(),
-            AddressOf::Client => client.clone(),
-        };
-    }
-    match &mut principal.identifier {
-        Some(Identifier::AndIds(set) | Identifier::OrIds(set)) => {
-            set.ids.iter_mut().for_each(|id| resolve(id, address));
-        }
-        Some(Identifier::NotId(id)) => resolve(id, address),
-        _ => {}
-    }
 }
 
 /// Setters for RBAC policies.
@@ -182,6 +135,11 @@ impl RbacPolicyExt for Policy {
         }
         self
     }
+}
+
+fn nobody() -> Principal {
+    let all = principal(Identifier::Any(true));
+    principal(Identifier::NotId(all.into()))
 }
 
 fn permission(rule: Rule) -> Permission {
@@ -270,5 +228,11 @@ mod tests {
         assert_eq!(finished(&limited).use_remote_address, Some(true));
         limited.xff_num_trusted_hops = 1;
         assert_eq!(finished(&limited).use_remote_address, None);
+    }
+
+    #[test]
+    fn an_empty_name_matches_nobody() {
+        assert_eq!(rbac_policy([authenticated("")]), rbac_policy([]));
+        assert_ne!(rbac_policy([authenticated("cart")]), rbac_policy([]));
     }
 }

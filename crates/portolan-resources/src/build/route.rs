@@ -15,6 +15,7 @@ use portolan_types::envoy::config::route::v3::{
 };
 
 use super::duration::duration;
+use super::escape::{escaped_location, escaped_path};
 use super::global_rate_limit::descriptor;
 use super::text::{exactly, with_prefix};
 
@@ -106,6 +107,7 @@ pub fn https_redirect(prefix: impl Into<String>) -> Route {
 }
 
 /// Redirects requests whose path starts with `prefix`, and replaces that prefix. The replacement must not be empty.
+/// Characters that a path cannot contain are percent-encoded, except for `?`, `#` and existing escapes.
 ///
 /// For whole segments or another status, use [`redirect`](super::redirect). gRPC clients fail such calls.
 #[must_use]
@@ -113,7 +115,9 @@ pub fn prefix_redirect(prefix: impl Into<String>, replacement: impl Into<String>
     redirect(
         prefix,
         RedirectAction {
-            path_rewrite_specifier: Some(PathRewriteSpecifier::PrefixRewrite(replacement.into())),
+            path_rewrite_specifier: Some(PathRewriteSpecifier::PrefixRewrite(escaped_location(
+                &replacement.into(),
+            ))),
             ..RedirectAction::default()
         },
     )
@@ -158,8 +162,8 @@ pub trait RouteExt: Sized {
     ///
     /// To remove or replace whole segments, use [`with_replaced_prefix`](super::gateway::HttpRouteExt::with_replaced_prefix)
     /// instead; Envoy NACKs a route with both. This setter replaces characters, so the segments `/api/` and the replacement `/` turn
-    /// `/api/users` into `//users`. Envoy ignores an empty replacement, and copies any other one into the request line unchanged,
-    /// also a space, `?` or `..`.
+    /// `/api/users` into `//users`. Envoy ignores an empty replacement, and does not resolve a `..` in it. Characters that a path
+    /// cannot contain, such as a space or `?`, are percent-encoded. Existing escapes stay.
     ///
     /// If only the replacement ends with a slash, the route no longer matches paths in which `..` follows the prefix. Otherwise
     /// `/img../admin` would pass the access rules for `/img`, and reach the backend as `/public/../admin`.
@@ -194,7 +198,7 @@ impl RouteExt for Route {
     }
 
     fn with_prefix_rewrite(mut self, replacement: impl Into<String>) -> Self {
-        let replacement = replacement.into();
+        let replacement = escaped_path(&replacement.into());
         if let Some(requests) = &mut self.r#match
             && let Some(PathSpecifier::Prefix(prefix)) = &requests.path_specifier
             && replacement.ends_with('/')

@@ -10,6 +10,7 @@ use portolan_types::envoy::config::route::v3::route_action::UpgradeConfig;
 use portolan_types::envoy::config::route::v3::{DirectResponseAction, RedirectAction, Route};
 
 use super::duration::duration;
+use super::escape::escaped_location;
 use super::route::{forwarding, redirect, route};
 use super::sealed::Sealed;
 
@@ -61,6 +62,8 @@ pub trait RouteActionExt: Sealed {
     fn with_max_stream_duration(self, limit: Duration) -> Self;
 
     /// Replaces the whole path of a redirect. The query stays, unless `path` has one.
+    ///
+    /// Characters that a path cannot contain are percent-encoded, except for `?`, `#` and existing escapes.
     #[must_use]
     #[doc(alias = "path_redirect")]
     fn with_redirect_path(self, path: impl Into<String>) -> Self;
@@ -92,7 +95,7 @@ impl RouteActionExt for Route {
     }
 
     fn with_redirect_path(self, path: impl Into<String>) -> Self {
-        let path = PathRewriteSpecifier::PathRedirect(path.into());
+        let path = PathRewriteSpecifier::PathRedirect(escaped_location(&path.into()));
         redirecting(self, |action| action.path_rewrite_specifier = Some(path))
     }
 

@@ -178,7 +178,7 @@ fn the_table_of_tasks_has_each_builder() {
         }
     }
     // This function is hidden.
-    assert_eq!(missing, ["default_runtime"]);
+    assert_eq!(missing, ["default_runtime", "is_valid_host_header"]);
 }
 
 /// The public function or the setter that a line of source declares.

@@ -38,12 +38,12 @@ pub fn downstream_tls(certificate: impl Into<String>) -> DownstreamTlsContext {
 /// TLS for a cluster. The endpoints need a certificate for `server_name` from the certificate authority in the secret
 /// `ca`, see [`trusted_ca`](super::trusted_ca).
 ///
-/// `server_name` is a DNS name, an IP address, or a URI such as a SPIFFE ID. Envoy sends only a DNS name as SNI. With an empty
-/// name, it accepts each certificate of the authority.
+/// `server_name` is a DNS name, an IP address, or a URI such as a SPIFFE ID. Envoy sends only a DNS name as SNI. An empty name
+/// matches no certificate.
 ///
 /// Envoy offers only TLS 1.2, so a backend that requires 1.3 gives 503. Add [`with_tls_1_3`](super::gateway::TlsVersionExt::with_tls_1_3).
 ///
-/// The check of a DNS name needs Envoy 1.33. An older one ignores it, and accepts each certificate of the authority too.
+/// The check of a DNS name needs Envoy 1.33. An older one ignores it, and accepts each certificate of the authority.
 #[must_use]
 pub fn upstream_tls(server_name: impl Into<String>, ca: impl Into<String>) -> UpstreamTlsContext {
     let server_name = server_name.into();
@@ -107,7 +107,7 @@ pub fn grpc_upstream_tls(
     tls
 }
 
-/// The matchers for an IP address or a URI. A DNS name has none, because Envoy compares the SNI with the DNS names of a
+/// The matchers for an IP address, a URI or an empty name. A DNS name has none, because Envoy compares the SNI with the DNS names of a
 /// certificate, and only with them.
 fn name_matchers(name: &str) -> Vec<SubjectAltNameMatcher> {
     let matcher = |kind: SanType, name: &str| SubjectAltNameMatcher {
@@ -121,6 +121,8 @@ fn name_matchers(name: &str) -> Vec<SubjectAltNameMatcher> {
             matcher(SanType::IpAddress, &address.to_string()),
             matcher(SanType::Dns, name),
         ],
+        // Without an SNI, Envoy would compare no name. It formats each IP address of a certificate, so none equals this word.
+        Err(_) if name.is_empty() => vec![matcher(SanType::IpAddress, "none")],
         Err(_) if name.contains(':') => vec![matcher(SanType::Uri, name)],
         Err(_) => Vec::new(),
     }
@@ -478,6 +480,21 @@ mod tests {
         ] {
             assert_eq!(upstream_tls(name, "ca").sni, "");
             assert_eq!(upstream_tls_from_file(name, "ca").sni, "");
+        }
+    }
+
+    #[test]
+    fn an_empty_server_name_still_restricts_the_certificates() {
+        for tls in [upstream_tls("", "ca"), upstream_tls_from_file("", "ca")] {
+            // This flag would make Envoy skip the list.
+            assert!(!tls.auto_sni_san_validation);
+            let context = tls.common_tls_context.unwrap().validation_context_type;
+            let names = restrictions_of(context.unwrap())
+                .unwrap()
+                .match_typed_subject_alt_names;
+            assert_eq!(names.len(), 1);
+            assert_eq!(names[0].san_type(), SanType::IpAddress);
+            assert_eq!(names[0].matcher, Some(exactly("none")));
         }
     }
 }

@@ -28,6 +28,16 @@ const HIDDEN_NAME: &str = "(a name)";
 
 const NOT_AN_OBJECT: StructFault = StructFault::Invalid("must be an object");
 
+/// The packages of the extensions that decide about access.
+const ACCESS_PACKAGES: [&str; 6] = [
+    "envoy.extensions.filters.http.ext_authz.",
+    "envoy.extensions.filters.http.jwt_authn.",
+    "envoy.extensions.filters.http.rbac.",
+    "envoy.extensions.filters.network.ext_authz.",
+    "envoy.extensions.filters.network.rbac.",
+    "envoy.extensions.transport_sockets.tls.",
+];
+
 /// Both packages have these fields. `portolan-types` has them only with a feature.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct TypedStruct {
@@ -42,6 +52,8 @@ pub(super) struct JsonEncoder {
     pub(super) problems: Vec<StructProblem>,
     /// Whether the current value is in a sensitive field, so that the path of a problem must not quote its keys.
     is_in_secret: bool,
+    /// Whether the current value is in a message of the [`ACCESS_PACKAGES`], and not in its shadow rules.
+    decides_access: bool,
 }
 
 impl JsonEncoder {
@@ -49,6 +61,10 @@ impl JsonEncoder {
     pub(super) fn object(&mut self, message: &MessageType, json: &Struct, path: &str) -> Vec<u8> {
         let mut encoded: Vec<(&Field, Vec<u8>)> = Vec::new();
         let mut unread = Struct::default();
+        let outer_decides_access = self.decides_access;
+        let is_of_access = ACCESS_PACKAGES
+            .iter()
+            .any(|package| message.name.starts_with(package));
         for (key, value) in json.fields.iter().filter(|(key, _)| *key != "@type") {
             let Some(field) = message.field_named(key) else {
                 // In YAML, a comma in a secret starts a key without a value.
@@ -66,6 +82,8 @@ impl JsonEncoder {
             if is_null(value) && (field.is_repeated || !has_well_known(field, "Value")) {
                 continue;
             }
+            self.decides_access =
+                (outer_decides_access || is_of_access) && !field.name.starts_with("shadow_");
             let is_set = encoded
                 .iter()
                 .any(|(other, _)| other.number == field.number);
@@ -95,6 +113,7 @@ impl JsonEncoder {
                 }
             }
         }
+        self.decides_access = outer_decides_access;
         encoded.sort_by_key(|(field, _)| field.number);
         let mut out = Vec::new();
         for (_, bytes) in encoded {
@@ -107,10 +126,13 @@ impl JsonEncoder {
     }
 
     pub(super) fn report(&mut self, path: &str, fault: StructFault) {
+        let fault = match fault {
+            StructFault::UnknownValue if self.decides_access => StructFault::UnknownAccessValue,
+            other => other,
+        };
         // Warnings have a limit of their own, so that they hide no error.
-        let is_error = |fault| matches!(fault, StructFault::Invalid(_));
         let alike = self.problems.iter();
-        let alike = alike.filter(|problem| is_error(problem.fault) == is_error(fault));
+        let alike = alike.filter(|problem| problem.fault.is_error() == fault.is_error());
         if alike.count() < MAX_PROBLEMS {
             let path = path.to_owned();
             self.problems.push(StructProblem { path, fault });

@@ -20,12 +20,22 @@ pub enum StructFault {
     UnknownField,
     /// The enum has no such name. A newer Envoy can have it.
     UnknownValue,
+    /// The same in a message that decides about access. Envoy uses the enum's default instead, such as `ALLOW`.
+    UnknownAccessValue,
     /// The schema has no message with this `@type`. Envoy rejects the resource, unless its build has the message.
     UnknownType,
     /// A field outside of a oneof is set under both of its names. Envoy takes either value, by chance.
     BothNames,
     /// Envoy rejects the value, which does not meet this requirement.
     Invalid(&'static str),
+}
+
+impl StructFault {
+    /// Whether the checks deny it. The other faults are warnings.
+    #[must_use]
+    pub fn is_error(self) -> bool {
+        matches!(self, Self::Invalid(_) | Self::UnknownAccessValue)
+    }
 }
 
 pub(super) fn child(path: &str, name: &str) -> String {

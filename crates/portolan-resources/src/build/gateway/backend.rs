@@ -58,8 +58,8 @@ impl TlsVersionExt for UpstreamTlsContext {
 
 /// The setter for health checks of backends that serve several hosts.
 pub trait HealthHostExt: Sealed {
-    /// Sets the `Host` of an HTTP check, or the `:authority` of a gRPC check. Default: the cluster name, which for a gRPC
-    /// check is turned into a valid authority.
+    /// Sets the `Host` of an HTTP check, or the `:authority` of a gRPC check. Default: the cluster name. If that is invalid,
+    /// its separators become dashes.
     ///
     /// It has no effect on a TCP check. gRPC clients ignore health checks.
     #[must_use]
