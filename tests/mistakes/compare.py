@@ -35,6 +35,13 @@ KEY_TYPES = {
     "P224": ["ec", "-pkeyopt", "ec_paramgen_curve:P-224"],
 }
 
+# Certificates without a common name, each with the options for its alternative name.
+NAMELESS = {
+    "NAMELESS": [],
+    "EMAIL": ["-addext", "subjectAltName=email:a@a.example"],
+    "URI": ["-addext", "subjectAltName=URI:spiffe://a.example/a"],
+}
+
 # The keys of `rules.yaml` have a field directly before its problem.
 NAMES_AROUND_FIELD = re.compile(r' \((filter chain|filter|virtual host|route) ".*?"\)(?=: )')
 
@@ -51,9 +58,11 @@ def run(*command: object) -> subprocess.CompletedProcess[str]:
 def pems(folder: pathlib.Path) -> dict[str, str]:
     """The texts for the placeholders in the YAML files."""
     texts: dict[str, str] = {}
-    for name, kind in KEY_TYPES.items():
+    options = {name: [*kind, "-subj", "/CN=a"] for name, kind in KEY_TYPES.items()}
+    options |= {name: [*KEY_TYPES["EC"], "-subj", "/O=a", *names] for name, names in NAMELESS.items()}
+    for name, kind in options.items():
         key, certificate = folder / f"{name}.key", folder / f"{name}.crt"
-        run("openssl", "req", "-x509", "-nodes", "-subj", "/CN=a", "-newkey", *kind, "-keyout", key, "-out", certificate).check_returncode()
+        run("openssl", "req", "-x509", "-nodes", "-newkey", *kind, "-keyout", key, "-out", certificate).check_returncode()
         texts |= {f"{name}_KEY": key.read_text(), f"{name}_CERTIFICATE": certificate.read_text()}
     texts["ENCRYPTED_KEY"] = run("openssl", "pkcs8", "-topk8", "-in", folder / "EC.key", "-passout", "pass:test").stdout
     texts["JOINED_CERTIFICATES"] = texts["RSA_CERTIFICATE"].rstrip() + texts["EC_CERTIFICATE"]

@@ -280,3 +280,149 @@
 "without a line break # chain":
   server_tls: { tls_certificates: [{ certificate_chain: { inline_string: JOINED_CERTIFICATES }, private_key: { inline_string: RSA_KEY } }] }
 "trusted_ca: is empty": { client_tls: { validation_context: { trusted_ca: { inline_string: "" } } } }
+
+# Health checks
+"cannot be changed here # health check":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, request_headers_to_add: [{ header: { key: Host, value: a } }] } }
+"cannot be removed # health check":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, request_headers_to_remove: [":path"] } }
+"cannot be changed here # gRPC check":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        grpc_health_check: { initial_metadata: [{ header: { key: host, value: a } }] } }
+"starts no command # gRPC check":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        grpc_health_check: { initial_metadata: [{ header: { key: a, value: 100% } }] } }
+"needs a method with a request body":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, send: { text: "50" } } }
+"but response_buffer_size is 1":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, response_buffer_size: 1, receive: [{ text: "50" }, { binary: YQ== }] } }
+"pairs of hexadecimal digits # text":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        tcp_health_check: { send: { text: PING } } }
+"pairs of hexadecimal digits # odd length":
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, receive: [{ text: "200" }] } }
+
+# Protocol options, circuit breakers and retry extensions
+"excludes http_protocol_options": { cluster: { http_protocol_options: {}, http2_protocol_options: {} } }
+"the name of its type as the key":
+  cluster:
+    typed_extension_protocol_options:
+      http:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http2_protocol_options: {} }
+"needs HTTP/2 # typed options":
+  cluster:
+    health_checks: [{ timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, grpc_health_check: {} }]
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http_protocol_options: {} }
+"needs HTTP/2 # the client's protocol":
+  cluster:
+    health_checks: [{ timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, grpc_health_check: {} }]
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        use_downstream_protocol_config: {}
+"must be a QuicUpstreamTransport":
+  cluster:
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http3_protocol_options: {} }
+  client_tls: {}
+"without alternate_protocols_cache_options":
+  cluster:
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        auto_config: { http3_protocol_options: {} }
+  client_tls: {}
+"is also set in common_http_protocol_options":
+  cluster: { max_requests_per_connection: 1, common_http_protocol_options: { max_requests_per_connection: 1 } }
+"is also set in common_http_protocol_options # typed":
+  cluster:
+    max_requests_per_connection: 1
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http_protocol_options: {} }
+        common_http_protocol_options: { max_requests_per_connection: 1 }
+"is not supported per host": { cluster: { circuit_breakers: { per_host_thresholds: [{ priority: HIGH, max_requests: 1 }] } } }
+"finds an extension by its type # host predicate":
+  action: { retry_policy: { retry_host_predicate: [{ name: envoy.retry_host_predicates.previous_hosts }] } }
+"finds an extension by its type # retry priority":
+  host: { retry_policy: { retry_priority: { name: envoy.retry_priorities.previous_priorities } } }
+
+# Passwords and the names in certificates
+"users: is empty":
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "" }
+"line 2 is not USER:HASH":
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "# staff\nann" }
+"has no {SHA} hash # MD5":
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "ann:$apr1$c2VjcmV0$aaaaaaaaaaaaaaaaaaaaaa" }
+"has no {SHA} hash # bcrypt in a route":
+  per_route:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuthPerRoute
+    users: { inline_string: "ann:$2y$05$aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa" }
+"not 28 characters long":
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "ann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI= " }
+"ends with a carriage return":
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "ann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=\r\n" }
+"line 2 repeats the user of line 1":
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "ann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=\nann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=" }
+"has neither a CN nor":
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: NAMELESS_CERTIFICATE }, private_key: { inline_string: NAMELESS_KEY } }] }
+"has neither a CN nor # QUIC, with an email address":
+  quic_tls: { tls_certificates: [{ certificate_chain: { inline_string: EMAIL_CERTIFICATE }, private_key: { inline_string: EMAIL_KEY } }] }
+"where it crashes Envoy # wrapped":
+  chain:
+    transport_socket:
+      name: tap
+      typed_config:
+        "@type": EXT.transport_sockets.tap.v3.Tap
+        common_config: { admin_config: { config_id: a } }
+        transport_socket:
+          name: quic
+          typed_config: { "@type": EXT.transport_sockets.quic.v3.QuicDownstreamTransport, downstream_tls_context: { common_tls_context: *quic } }

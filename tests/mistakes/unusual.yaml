@@ -125,3 +125,96 @@ empty protocol options of a wrong type under a known key:
     typed_extension_protocol_options:
       envoy.filters.network.thrift_proxy: { "@type": EXT.compression.gzip.compressor.v3.Gzip }
       envoy.extensions.upstreams.tcp.v3.TcpProtocolOptions: { "@type": EXT.compression.gzip.compressor.v3.Gzip }
+a health check posts a payload:
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, method: POST, send: { text: aB }, response_buffer_size: 2, receive: [{ text: "5050" }] } }
+a health check reads the whole response:
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        http_health_check: { path: /, response_buffer_size: 0, receive: [{ text: "5050" }] } }
+a payload with a space for a zero:
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        tcp_health_check: { send: { text: " 5" } } }
+a gRPC check with metadata:
+  cluster:
+    http2_protocol_options: {}
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
+        grpc_health_check: { initial_metadata: [{ header: { key: a, value: 100%% } }] } }
+a gRPC check with the client's protocol:
+  cluster:
+    health_checks: [{ timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, grpc_health_check: {} }]
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        use_downstream_protocol_config: { http2_protocol_options: {} }
+a gRPC check with a negotiated protocol:
+  cluster:
+    health_checks: [{ timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, grpc_health_check: {} }]
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        auto_config: {}
+  client_tls: {}
+both protocols, chosen by the client:
+  cluster: { http_protocol_options: {}, http2_protocol_options: {}, protocol_selection: USE_DOWNSTREAM_PROTOCOL }
+both protocols beside typed options:
+  cluster:
+    http_protocol_options: {}
+    http2_protocol_options: {}
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http2_protocol_options: {} }
+typed options under their older key:
+  cluster:
+    typed_extension_protocol_options:
+      envoy.upstreams.http.http_protocol_options:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http2_protocol_options: {} }
+a request limit in older options that typed ones replace:
+  cluster:
+    max_requests_per_connection: 1
+    common_http_protocol_options: { max_requests_per_connection: 1 }
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http_protocol_options: {} }
+HTTP/3 to the endpoints:
+  cluster:
+    transport_socket: { name: a, typed_config: { "@type": EXT.transport_sockets.quic.v3.QuicUpstreamTransport, upstream_tls_context: {} } }
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http3_protocol_options: {} }
+later thresholds per host are not read:
+  cluster: { circuit_breakers: { per_host_thresholds: [{ max_connections: 1, track_remaining: true }, { max_requests: 1 }] } }
+retry extensions with their types:
+  action:
+    retry_policy:
+      retry_host_predicate: [{ name: a, typed_config: { "@type": EXT.retry.host.previous_hosts.v3.PreviousHostsPredicate } }]
+      retry_priority: { name: a, typed_config: { "@type": EXT.retry.priority.previous_priorities.v3.PreviousPrioritiesConfig, update_frequency: 1 } }
+users with comments and empty lines:
+  filter:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuth
+    users: { inline_string: "# staff\r\nann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=\n\n ann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=\n" }
+a route without users:
+  per_route:
+    "@type": EXT.filters.http.basic_auth.v3.BasicAuthPerRoute
+    users: { inline_string: "" }
+a listener's certificate with only a URI:
+  server_tls: { tls_certificates: [{ certificate_chain: { inline_string: URI_CERTIFICATE }, private_key: { inline_string: URI_KEY } }] }
+a cluster's certificate without a name:
+  client_tls: { tls_certificates: [{ certificate_chain: { inline_string: NAMELESS_CERTIFICATE }, private_key: { inline_string: NAMELESS_KEY } }] }
+h3 among other protocols:
+  quic_tls:
+    alpn_protocols: ["h2,h3"]
+    tls_certificates: [{ certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: EC_KEY } }]

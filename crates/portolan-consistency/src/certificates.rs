@@ -48,6 +48,15 @@ pub(crate) enum PublicKey {
 const RSA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x01];
 const ELLIPTIC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 
+const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
+
+/// The tags of a DNS name, a URI and an IP address in a `GeneralName`.
+const NAME_TAGS: [u32; 3] = [2, 6, 7];
+
+/// The tag of the extensions in a certificate.
+const EXTENSIONS_TAG: u32 = 3;
+
 /// P-256, P-384 and P-521.
 const CURVES: [&[u8]; 3] = [
     &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07],
@@ -118,6 +127,23 @@ impl Block {
         curve.is_some_and(|it| it.tag() == Tag::ObjectIdentifier && !CURVES.contains(&it.value()))
     }
 
+    /// Whether a readable certificate has neither a common name nor an alternative name of a kind that Envoy reads.
+    pub(crate) fn lacks_names(&self) -> bool {
+        let Some(mut fields) = self.der.as_deref().and_then(signed_fields) else {
+            return false;
+        };
+        let Some(subject) = fields.nth(4) else {
+            return false;
+        };
+        let mut attributes = elements(subject.value()).flat_map(|set| elements(set.value()));
+        if attributes.any(|attribute| has_id(attribute, COMMON_NAME)) {
+            return false;
+        }
+        let extensions = fields.find(|field| context_tag(*field) == Some(EXTENSIONS_TAG));
+        let mut names = extensions.and_then(alternative_names).into_iter().flatten();
+        !names.any(|name| context_tag(name).is_some_and(|tag| NAME_TAGS.contains(&tag)))
+    }
+
     /// The public half of a private key in PKCS #1, SEC 1 or PKCS #8. `None` if the block is damaged.
     pub(crate) fn private_key(&self) -> Option<PublicKey> {
         let der = self.der.as_ref()?;
@@ -179,6 +205,24 @@ fn validity(certificate: &[u8]) -> Option<Validity> {
         not_before: times.next()?.unwrap_or(UNIX_EPOCH),
         not_after: times.next()??,
     })
+}
+
+/// RFC 5280, section 4.2.1.6.
+fn alternative_names(extensions: AnyRef<'_>) -> Option<impl Iterator<Item = AnyRef<'_>>> {
+    let extension = sequence(extensions.value())?.find(|own| has_id(*own, ALTERNATIVE_NAMES))?;
+    sequence(elements(extension.value()).last()?.value())
+}
+
+/// Whether an attribute or an extension starts with this object identifier.
+fn has_id(entry: AnyRef<'_>, id: &[u8]) -> bool {
+    elements(entry.value())
+        .next()
+        .is_some_and(|own| own.value() == id)
+}
+
+fn context_tag(element: AnyRef<'_>) -> Option<u32> {
+    let tag = element.tag();
+    tag.is_context_specific().then(|| tag.number().0)
 }
 
 /// The serial number, the algorithm, the issuer, the validity, the subject and the key.

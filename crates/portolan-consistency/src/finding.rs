@@ -88,8 +88,10 @@ pub enum FindingKind {
     /// Clients ACK a setting, but it does not work: for instance, a route overrides a filter under a misspelt name. Or gRPC
     /// cannot use a resource that its listeners reach. Requires the feature `schema`.
     ///
-    /// The [default](crate::Checks::default) checks and [`Checks::all`](crate::Checks::all) list these as [advisories](crate::Report::advisories), which deny nothing. With a
-    /// [policy](crate::Checks::with_policy) for this kind, any checks look for them, and they are ordinary findings.
+    /// It is an error if a client is admitted as a result, as with an RBAC override under a misspelt name. The
+    /// [default](crate::Checks::default) checks and [`Checks::all`](crate::Checks::all) deny these errors, and list the other settings as
+    /// [advisories](crate::Report::advisories). With a [policy](crate::Checks::with_policy) for this kind, any checks look for both, and
+    /// both are ordinary findings.
     NoEffect,
 }
 
@@ -111,17 +113,16 @@ impl FindingKind {
     pub(crate) const fn highest_severity(self) -> Severity {
         match self {
             Self::Unreferenced => Severity::Info,
-            Self::DuplicateName
-            | Self::ServedElsewhere
-            | Self::NoServiceName
-            | Self::Shadowed
-            | Self::NoEffect => Severity::Warning,
+            Self::DuplicateName | Self::ServedElsewhere | Self::NoServiceName | Self::Shadowed => {
+                Severity::Warning
+            }
             Self::Missing
             | Self::InnerName
             | Self::Cycle
             | Self::AddressClash
             | Self::Schema
-            | Self::Structure => Severity::Error,
+            | Self::Structure
+            | Self::NoEffect => Severity::Error,
         }
     }
 }
@@ -154,7 +155,7 @@ pub enum Severity {
     Info,
     /// Part of the configuration may not work as intended.
     Warning,
-    /// Clients NACK the resource, wait for a missing one, or fail requests.
+    /// Clients NACK the resource, wait for a missing one, fail requests, or ignore an access rule.
     Error,
 }
 

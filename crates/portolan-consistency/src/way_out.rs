@@ -22,7 +22,10 @@ impl Report {
             return None;
         }
         let field = last_field(finding.path());
-        let is_about_value = matches!(kind, FindingKind::Schema | FindingKind::Structure);
+        let is_about_value = matches!(
+            kind,
+            FindingKind::Schema | FindingKind::Structure | FindingKind::NoEffect
+        );
         let exception = if is_about_value && !field.is_empty() {
             format!("with_ignored_field(FindingKind::{kind:?}, {field:?})")
         } else {

@@ -70,6 +70,12 @@ const CONTAINERS: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// The messages that a client sends in a recorded stream.
+const REQUESTS: [&str; 2] = [
+    "envoy.service.discovery.v3.DiscoveryRequest",
+    "envoy.service.discovery.v3.DeltaDiscoveryRequest",
+];
+
 /// The packages whose messages can contain resources.
 const PACKAGES: &[&str] = &[
     "envoy.admin.v3",
@@ -133,9 +139,12 @@ impl<'a> Finder<'a> {
     }
 
     pub(crate) fn documents(&mut self, documents: &[Node<'_>]) {
-        // Other forms are not files for Envoy, so they have no meaning that could differ.
+        // Without any other document, a request is rather the wrong file than a part of a recorded stream.
+        let has_only_requests = documents.iter().all(is_request);
+        // Other forms are not files for Envoy, so they have no meaning that could differ. A recorded response has a nonce.
         if let [first, second, ..] = documents
             && first.get("@type").is_none()
+            && first.get("nonce").is_none()
             && first
                 .field("resources")
                 .or_else(|| first.field("static_resources"))
@@ -145,6 +154,9 @@ impl<'a> Finder<'a> {
             self.encoder.problems.warning(second.at, reason.to_owned());
         }
         for document in documents {
+            if !has_only_requests && is_request(document) {
+                continue;
+            }
             match egctl::dump_in(document) {
                 Ok(Some(dump)) => self.object(dump),
                 Ok(None) => document.for_each_element(&mut |node| self.object(node)),
@@ -377,6 +389,18 @@ impl<'a> Finder<'a> {
             Err(error) => self.encoder.problems.error(node.at, error.to_string()),
         }
     }
+}
+
+/// Whether a document without `@type` has only the fields of a request. A bootstrap can consist of `node`, so that key proves nothing.
+fn is_request(document: &Node<'_>) -> bool {
+    let entries = document.entries();
+    let has_fields_of = |name: &'static str| {
+        let request = Schema::known(name);
+        entries
+            .iter()
+            .all(|entry| field_named(&request, &entry.key).is_some())
+    };
+    entries.iter().any(|entry| entry.key != "node") && REQUESTS.into_iter().any(has_fields_of)
 }
 
 /// The type of an object without `@type`: the container whose key it has, or else the default.

@@ -17,7 +17,7 @@ use crate::encode::Encoder;
 use crate::foreign::{is_foreign_document, is_foreign_text};
 use crate::local_references::LocalReference;
 use crate::locate::locate;
-use crate::parse::{Parsed, check_length, parse};
+use crate::parse::{Parsed, check_length, parse, pasted_mark};
 use crate::place::Position;
 use crate::problem::{MAX_PROBLEMS, Problem, Problems};
 use crate::schema::{InvalidDescriptors, Schema, UnknownType};
@@ -153,10 +153,10 @@ impl Reader {
         self.read_text(file, read_limited(file, input, 0)?)
     }
 
-    /// Reads the content of a file: JSON, or YAML with any number of documents.
+    /// Reads the content of a file: JSON or YAML, with any number of documents. It is UTF-8, or UTF-16 with a byte order mark.
     ///
-    /// `file` is its name in places. As for Envoy, the content is YAML if the name ends in `.yaml` or `.yml`. Otherwise it is
-    /// JSON if it has that syntax.
+    /// `file` is its name in places. As for Envoy, the content is YAML if the name ends in `.yaml` or `.yml`, and JSON if it ends in
+    /// `.json`. So is `.jsonl` or `.ndjson`. With any other name, it is JSON if it has that syntax.
     ///
     /// # Errors
     /// The content is invalid.
@@ -169,11 +169,24 @@ impl Reader {
         let text = Arc::new(text);
         let read = || parse(file, &text, &mut |parsed| self.content(file, &text, parsed));
         let read = with_large_stack(read).map_err(io_error(file))?;
-        read.map_err(|(at, reason)| {
-            let mut problem = Problem::new(Place::new(&file.into(), at), reason);
-            problem.is_in_foreign_file = is_foreign_text(&text);
-            ReadError::Invalid(vec![problem])
-        })?
+        let mut problems = match read {
+            Ok(Err(ReadError::Invalid(problems))) => problems,
+            Ok(result) => return result,
+            Err((at, reason)) => {
+                let mut problem = Problem::new(Place::new(&file.into(), at), reason);
+                problem.is_in_foreign_file = is_foreign_text(&text);
+                vec![problem]
+            }
+        };
+        // Callers show the first problem, so the cause precedes its effects.
+        let first = problems
+            .first()
+            .and_then(|first| first.place().line_and_column());
+        if let Some((at, reason)) = pasted_mark(&text, first.map(|(line, _)| line)) {
+            problems.truncate(MAX_PROBLEMS - 1);
+            problems.insert(0, Problem::new(Place::new(&file.into(), at), reason));
+        }
+        Err(ReadError::Invalid(problems))
     }
 
     fn content(

@@ -79,12 +79,10 @@ fn add_cluster(
     own: &Locality,
     out: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
-    let mut cluster = build::eds_cluster(name)
+    let cluster = build::eds_cluster(name)
         .with_health_check(build::http_health_check("/healthz"))
         .with_outlier_detection(build::outlier_detection(5))
         .with_edge_settings();
-    // Envoy would otherwise use a removed endpoint for as long as it passes the health check.
-    cluster.ignore_health_on_host_removal = true;
     let zones = endpoints.iter().map(|(zone, endpoints)| {
         build::zone(*zone, endpoints.iter().copied()).with_priority((*zone != own.zone()).into())
     });

@@ -83,6 +83,66 @@ fn a_mistake_appears_only_in_the_status_of_its_tenant() {
     }
 }
 
+/// The tenant `shop`, whose host has a certificate and these networks.
+fn shop_with_clients(clients: &[&str]) -> String {
+    let issued = rcgen::generate_simple_self_signed(["*.shop.example".to_owned()]).unwrap();
+    let mut shop: Value = serde_json::from_str(SHOP).unwrap();
+    shop["certificates"] =
+        json!({"all": {"chain": issued.cert.pem(), "key": issued.signing_key.serialize_pem()}});
+    shop["hosts"]["www"]["certificate"] = json!("all");
+    shop["hosts"]["www"]["clients"] = json!(clients);
+    shop.to_string()
+}
+
+#[test]
+fn a_malformed_or_repeated_network_fails_its_host() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    for (clients, expected) in [
+        (&["10.2.0/24"][..], "is not ADDRESS/LENGTH"),
+        (&["10.2.0.0/33"], "is not ADDRESS/LENGTH"),
+        (&["10.2.0.0/24", "10.2.0.9/24"], "is repeated"),
+        (&["2001:db8::/32", "2001:DB8:0::1/32"], "is repeated"),
+        (
+            &["0.0.0.0/0", "10.2.0.0/24", "10.2.0.9/32", "::/0"],
+            "ACKed by 0 of 0 nodes",
+        ),
+    ] {
+        assert_eq!(
+            gateway.call("PUT", "shop", &shop_with_clients(clients)).0,
+            202
+        );
+        let status = gateway.host("shop");
+        assert!(
+            status["text"].as_str().unwrap().contains(expected),
+            "{status}"
+        );
+    }
+}
+
+#[test]
+fn a_request_on_the_connection_of_another_host_gets_421() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    assert_eq!(gateway.call("PUT", "shop", &shop_with_clients(&[])).0, 202);
+    let explain = |host: &str| {
+        let target =
+            format!("GET /api/v1/groups/edge/explain?url=https://{host}:10443/&sni=shop.example");
+        exchange(&gateway.admin, &target, &[], "")
+    };
+    // The configuration is served after its write to the disk.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !explain("shop.example").contains("shop/web") {
+        assert!(Instant::now() < deadline, "{}", explain("shop.example"));
+        sleep(Duration::from_millis(20));
+    }
+    let answer = explain("api.shop.example");
+    assert!(
+        answer.contains("misdirected") && answer.contains("421"),
+        "{answer}"
+    );
+}
+
 #[test]
 fn the_header_of_a_tenant_is_no_format() {
     let state = TempDir::new().unwrap();

@@ -16,7 +16,11 @@ const LOSSY_CODEC: &str = "crate::lossy::LossyCodec";
 ///
 /// Envoy copies the bytes of its clients into these requests. The discovery services keep the strict codec, because their strings
 /// identify nodes and resources.
-pub(crate) fn add(pool: &DescriptorPool, gates: &BTreeMap<String, Gate>, files: &mut Files) -> Result<()> {
+pub(crate) fn add(
+    pool: &DescriptorPool,
+    gates: &BTreeMap<String, Gate>,
+    files: &mut Files,
+) -> Result<()> {
     let mut messages = BTreeMap::new();
     for service in pool.services() {
         let package = service.package_name();
@@ -27,7 +31,9 @@ pub(crate) fn add(pool: &DescriptorPool, gates: &BTreeMap<String, Gate>, files: 
             collect(method.input(), &mut messages);
         }
         if let Some(code) = files.get_mut(&format!("{}.rs", package.replace('.', "/"))) {
-            *code = str::from_utf8(code)?.replace(STRICT_CODEC, LOSSY_CODEC).into_bytes();
+            *code = str::from_utf8(code)?
+                .replace(STRICT_CODEC, LOSSY_CODEC)
+                .into_bytes();
         }
     }
     files.insert("strings.rs".to_owned(), table(&messages)?.into_bytes());
@@ -37,7 +43,10 @@ pub(crate) fn add(pool: &DescriptorPool, gates: &BTreeMap<String, Gate>, files: 
 }
 
 fn collect(message: MessageDescriptor, messages: &mut BTreeMap<String, MessageDescriptor>) {
-    if messages.insert(message.full_name().to_owned(), message.clone()).is_some() {
+    if messages
+        .insert(message.full_name().to_owned(), message.clone())
+        .is_some()
+    {
         return;
     }
     for field in message.fields() {
@@ -57,7 +66,9 @@ fn table(messages: &BTreeMap<String, MessageDescriptor>) -> Result<String> {
             let number = field.number();
             match field.kind() {
                 Kind::String => fields.push(format!("({number}, Text)")),
-                Kind::Message(inner) => fields.push(format!("({number}, Message({:?}))", inner.full_name())),
+                Kind::Message(inner) => {
+                    fields.push(format!("({number}, Message({:?}))", inner.full_name()))
+                }
                 _ => {}
             }
         }

@@ -134,7 +134,7 @@ impl ConfigFiles {
         }
     }
 
-    /// The findings of `portolan check` for the resources of a group. Those of a file lack the shadowed routes and the settings without effect.
+    /// The findings of `portolan check` for the resources of a group. Those of a file lack the shadowed routes.
     pub(super) fn findings(&self, group: Option<&str>, options: &FileOptions) -> Vec<Finding> {
         match self {
             Self::Directory(folders) => group_of(folders, group).findings().to_vec(),
@@ -144,8 +144,7 @@ impl ConfigFiles {
                     .or_sections_of(std::slice::from_ref(&**content));
                 let checks = proxies
                     .checks()
-                    .with_policy(FindingKind::Shadowed, Policy::Ignore)
-                    .with_policy(FindingKind::NoEffect, Policy::Ignore);
+                    .with_policy(FindingKind::Shadowed, Policy::Ignore);
                 checks.check(merged.snapshot()).findings().to_vec()
             }
         }

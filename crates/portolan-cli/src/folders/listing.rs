@@ -109,6 +109,10 @@ impl Directory {
                 (_, Some("pb" | "pb_text" | "pb_length_delimited")) => {
                     Entry::Skipped("only JSON and YAML files are read")
                 }
+                (_, Some("jsonl" | "ndjson")) => {
+                    // Logs have these names too, and an invalid file would stop all changes.
+                    Entry::Skipped("it may be a log; rename it to .json to serve it")
+                }
                 _ => continue,
             };
             entries.insert(path, entry);

@@ -1,4 +1,4 @@
-//! The command prints settings that do not work, and fails for them only on request.
+//! The command prints settings that do not work, and fails for them on request or if they admit a client.
 
 use std::fs;
 use std::process::Command;
@@ -111,4 +111,47 @@ fn the_json_log_has_a_setting_without_effect_as_an_info() {
     let line = server.program.find("info[no-effect]");
     let event: serde_json::Value = serde_json::from_str(&line).unwrap();
     assert_eq!(event["level"], "INFO");
+}
+
+#[test]
+fn an_ignored_access_rule_fails_a_check_unless_each_served_folder_has_its_filter() {
+    const RBAC: &str = "type.googleapis.com/envoy.extensions.filters.http.rbac.v3.RBAC";
+    let directory = files();
+    let rule = format!(
+        "  typed_per_filter_config: {{ rbac: {{ '@type': {RBAC}PerRoute, rbac: {{ rules: {{}} }} }} }}\n"
+    );
+    fs::write(
+        directory.path().join("routes.yaml"),
+        format!("{TABLE}{rule}"),
+    )
+    .unwrap();
+    let (code, text) = check(&directory, &["."]);
+    assert!(code == 1 && text.contains("error[no-effect]"), "{text}");
+
+    // The shared files alone now lack their cluster, so no node gets them.
+    let edge = directory.path().join("edge");
+    fs::create_dir(&edge).unwrap();
+    fs::rename(
+        directory.path().join("clusters.json"),
+        edge.join("clusters.json"),
+    )
+    .unwrap();
+    assert_eq!(check(&directory, &["."]).0, 1);
+    let filters = WITH_CORS
+        .replace("cors.v3.Cors", "rbac.v3.RBAC")
+        .replace("name: cors", "name: rbac");
+    fs::write(edge.join("listener.yaml"), format!("{LISTENER}{filters}")).unwrap();
+    let (code, text) = check(&directory, &["."]);
+    assert_eq!(code, 0, "{text}");
+}
+
+#[test]
+fn json_lines_in_a_directory_get_a_warning() {
+    let directory = files();
+    fs::write(directory.path().join("more.jsonl"), CLUSTERS).unwrap();
+    let (code, text) = check(&directory, &[".", "--deny-warnings"]);
+    assert!(
+        code == 1 && text.contains("more.jsonl: warning[unread]"),
+        "{text}"
+    );
 }

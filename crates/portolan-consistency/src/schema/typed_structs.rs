@@ -1,7 +1,7 @@
 //! Validates a `TypedStruct` of a known type as that type.
 //!
 //! People use this form for fields that are newer than our schema. So an unknown name is only a warning, and so is each
-//! lack of a field that the unknown one can replace.
+//! lack of a field that the unknown one can replace. An unknown enum name in an access rule is an error, because Envoy fails open.
 
 use portolan_resources::reflect::{StructFault, StructProblem, convert_typed_structs};
 
@@ -79,6 +79,10 @@ fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violat
             newer,
         ),
         StructFault::UnknownValue => ("has a value that the checks do not know", newer),
+        StructFault::UnknownAccessValue => (
+            "has a value that the checks do not know; Envoy would use the default instead, which can admit any client",
+            newer,
+        ),
         StructFault::UnknownType => (
             "is no type that the checks know, and Envoy rejects a TypedStruct with a type that it lacks",
             "correct the type; if your Envoy lacks it, write this part as a TypedStruct too",
@@ -97,7 +101,7 @@ fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violat
         says: says.to_owned(),
         remedy: Some(remedy),
         policy,
-        is_warning: !is_error(problem),
+        is_warning: !problem.fault.is_error(),
         is_lack: false,
         is_duplicate_claim: false,
     })
@@ -109,10 +113,6 @@ fn can_resolve(problem: &StructProblem, violation: &Violation) -> bool {
     problem.fault == StructFault::UnknownField
         && violation.is_lack
         && (holder == parent(&violation.path) || holder == violation.path)
-}
-
-fn is_error(problem: &StructProblem) -> bool {
-    matches!(problem.fault, StructFault::Invalid(_))
 }
 
 /// The path of the message that has the field. The last step of a problem is a name without a dot.

@@ -258,3 +258,25 @@ fn a_quoted_number_has_the_verdict_of_envoy() {
         assert_eq!(!report.is_denied(), valid.contains(&text), "{text:?}");
     }
 }
+
+#[test]
+fn an_unknown_enum_name_is_an_error_only_in_a_rule_that_decides_about_access() {
+    let of_rbac = |field, action: &str| {
+        let rules = object(&[("action", &format!("string_value: {action:?}"))]);
+        let report = checks().check(&snapshot([listener("rbac.v3.RBAC", &[(field, &rules)])]));
+        Vec::from_iter(
+            brief(&report)
+                .into_iter()
+                .filter(|line| line.ends_with("action")),
+        )
+    };
+    assert_eq!(
+        of_rbac("rules", "DENNY"),
+        ["error structure rbac.rules.action"]
+    );
+    assert_eq!(of_rbac("rules", "deny"), [""; 0]);
+    assert_eq!(
+        of_rbac("shadow_rules", "DENNY"),
+        ["warning structure rbac.shadow_rules.action"]
+    );
+}

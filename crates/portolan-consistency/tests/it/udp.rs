@@ -173,3 +173,31 @@ fn udp_listeners_reject_some_tcp_settings() {
 fn an_api_listener_has_no_transport() {
     assert_paths(&format!("{UDP} api_listener {{}} filter_chains {{}}"), &[]);
 }
+
+#[test]
+fn a_quic_listener_must_offer_h3() {
+    let path = "filter_chains[0].transport_socket.quic_downstream_transport.downstream_tls_context.common_tls_context.alpn_protocols";
+    for (protocols, expected) in [
+        (r#"["h2", "http/1.1"]"#, &[path][..]),
+        (r#"["h2", "h3"]"#, &[]),
+        (r#"["h2,h3"]"#, &[]),
+    ] {
+        let offering = format!("common_tls_context {{ alpn_protocols: {protocols}");
+        assert_paths(&quic().replace("common_tls_context {", &offering), expected);
+    }
+}
+
+#[test]
+fn a_wrapper_does_not_hide_a_quic_socket_on_tcp() {
+    let wrapped = |inner: &str| {
+        let stats = format!("[@ext.transport_sockets.tcp_stats.v3.Config] {{ {inner} }}");
+        format!(r#"transport_socket {{ name: "w" typed_config {{ {stats} }} }}"#)
+    };
+    let on_tcp = |socket: &str| format!("{TCP} filter_chains {{ {socket} {TCP_PROXY} }}");
+    let twice = wrapped(&wrapped(&quic_socket()));
+    assert_paths(&on_tcp(&twice), &["filter_chains[0].transport_socket"]);
+    assert_paths(
+        &on_tcp(&wrapped(&format!("transport_socket {{ {UNKNOWN} }}"))),
+        &[],
+    );
+}

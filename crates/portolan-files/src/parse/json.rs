@@ -17,13 +17,14 @@ pub(super) fn parse(text: &str) -> Result<Parsed<'_>, Remark> {
         entries: Vec::new(),
     };
     let mut parsed = Parsed::default();
-    if parser.peek().is_some() {
+    // JSON Lines, `jq` and `grpcurl` put documents in a row. Two scalars in a row are no such stream, but can be YAML.
+    while let Some(first) = parser.peek() {
+        if !parsed.documents.is_empty() && !matches!(first, b'{' | b'[') {
+            return Err(parser.expected("the end of the file, or another object or list"));
+        }
         parsed.documents.push(parser.node(0)?);
     }
-    match parser.peek() {
-        Some(_) => Err(parser.expected("the end of the file")),
-        None => Ok(parsed),
-    }
+    Ok(parsed)
 }
 
 struct Parser<'t> {
@@ -53,7 +54,13 @@ impl<'t> Parser<'t> {
                 "false" => Value::Bool(false),
                 word if is_number(word) => Value::Number(word),
                 "" => return Err(self.expected("a value")),
-                _ => return Err((at, "expected a value; put text in quotes".to_owned())),
+                _ => {
+                    return Err((
+                        at,
+                        "expected a value; put text in quotes, or rename a YAML file to .yaml"
+                            .to_owned(),
+                    ));
+                }
             },
         };
         Ok(Node { at, value })
@@ -180,6 +187,8 @@ impl<'t> Parser<'t> {
     fn expected(&self, what: &str) -> Remark {
         let hint = if self.rest.starts_with(['/', '#']) {
             "; JSON has no comments"
+        } else if self.rest.starts_with(':') {
+            "; if this is YAML, rename the file to .yaml"
         } else {
             ""
         };

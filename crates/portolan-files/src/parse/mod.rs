@@ -3,9 +3,9 @@
 //! Envoy reads a file whose name ends in `.yaml` or `.yml` with yaml-cpp, and other text files with the JSON parser of
 //! protobuf. Equal text can have different values in both: `1.10` is a string in YAML, and a number in JSON.
 
-mod encoding;
 mod json;
 mod lenient;
+mod pasted;
 mod plain;
 mod value;
 mod yaml;
@@ -13,7 +13,9 @@ mod yaml;
 use std::collections::HashSet;
 use std::path::Path;
 
-use self::encoding::Decoded;
+use encoding_rs::UTF_8;
+
+pub(crate) use self::pasted::pasted_mark;
 pub(crate) use self::value::CheckedValue;
 use crate::Reader;
 use crate::place::Position;
@@ -38,11 +40,12 @@ pub(crate) fn parse<T>(
     bytes: &[u8],
     then: &mut dyn FnMut(Parsed<'_>) -> T,
 ) -> Result<T, Remark> {
-    let Decoded { text, is_lossy } = encoding::decode(bytes)?;
+    // A byte order mark can select UTF-16 instead.
+    let (text, encoding, is_lossy) = UTF_8.decode(bytes);
     let mut then = |parsed: Parsed<'_>| {
         let mut documents = parsed.documents.iter().filter(|_| is_lossy);
         match documents.find_map(replaced_character) {
-            Some(at) => Err((at, "must be UTF-8".to_owned())),
+            Some(at) => Err((at, format!("must be {}", encoding.name()))),
             None => Ok(then(parsed)),
         }
     };
@@ -51,19 +54,13 @@ pub(crate) fn parse<T>(
     if has_extension("yaml") || has_extension("yml") {
         return lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut then)?;
     }
-    let (at, reason) = match json::parse(&text) {
-        Ok(parsed) => return then(parsed),
-        Err(error) => error,
-    };
-    if !has_extension("json") {
-        return lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut then)?;
+    let must_be_json = ["json", "jsonl", "ndjson"].into_iter().any(has_extension);
+    match json::parse(&text) {
+        Ok(parsed) => then(parsed),
+        Err(error) if must_be_json => Err(error),
+        // Standard input has no name that could show its format.
+        Err(_) => lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut then)?,
     }
-    let as_yaml = lenient::parse_yaml(&text, Reader::MAX_DEPTH, &mut |mut parsed| {
-        let warning = format!("is not JSON ({reason}), and is read as YAML; rename it to .yaml");
-        parsed.warnings.push((at, warning));
-        then(parsed)
-    });
-    as_yaml.map_err(|_| (at, reason))?
 }
 
 /// Parses YAML that has at most `max_depth` levels, including those of aliases. Returns `None` for a deeper text,
@@ -73,8 +70,8 @@ pub(crate) fn parse_shallow_yaml<T>(
     max_depth: usize,
     then: &mut dyn FnMut(Parsed<'_>) -> T,
 ) -> Result<Option<T>, Remark> {
-    let decoded = encoding::decode(text.as_bytes())?;
-    match lenient::parse_yaml(&decoded.text, max_depth, then) {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    match lenient::parse_yaml(text, max_depth, then) {
         Err((_, reason)) if reason == too_deep() => Ok(None),
         result => result.map(Some),
     }

@@ -75,8 +75,10 @@ fn the_name_of_the_file_decides_whether_a_decimal_is_a_number() {
         );
         assert_eq!(content.warnings(), []);
     }
-    let yaml = Reader::new().read("f.json", HEAD.as_bytes()).unwrap();
-    assert!(yaml.warnings()[0].text().contains("is read as YAML"));
+    for yaml in [HEAD, "resources: []"] {
+        let error = Reader::new().read("f.json", yaml.as_bytes()).unwrap_err();
+        assert!(error.to_string().ends_with("to .yaml"), "{error}");
+    }
 }
 
 #[test]
@@ -96,12 +98,10 @@ fn all_encodings_and_line_ends_give_equal_resources() {
     let expected = first(&read(&text));
     assert_eq!(expected["alt_stat_name"], "é\n1.10");
     let marked = format!("\u{feff}{text}");
-    let utf32 = |c| u32::from(c).to_le_bytes();
     for bytes in [
         marked.clone().into_bytes(),
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        marked.chars().flat_map(utf32).collect(),
+        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         text.replace('\n', "\r\n").into_bytes(),
         [b"# caf\xe9\n", text.as_bytes()].concat(),
     ] {

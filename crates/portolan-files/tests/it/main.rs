@@ -10,9 +10,11 @@ mod envoy;
 mod forms;
 mod hostile;
 mod keys;
+mod pasted;
 mod patches;
 mod quotations;
 mod secrets;
+mod streams;
 mod subscription;
 mod values;
 

@@ -108,14 +108,7 @@ fn translate(addresses: &Addresses, _: &String, out: &mut SnapshotBuilder) -> Re
     limit.timeout = Some(build::duration(Duration::from_secs(1)));
     let route = build::prefix_route("/", "tenant/shop")
         .with_rate_limit([build::limit_by_value("tenant", "shop")]);
-    let route = route
-        .with_rate_limit([build::limit_by_header("user", "x-user")])
-        .with_rate_limit([build::limit_by_header("other", "x-unchecked")]);
-
-    let reject = build::direct_response("/", 400, "invalid x-user").with_yaml(
-        "match: { headers: [{ name: x-user, invert_match: true,
-            string_match: { safe_regex: { regex: '[ -~]*' } } }] }",
-    )?;
+    let route = route.with_rate_limit([build::limit_by_header("user", "x-user")]);
 
     let processor = build::ext_proc(SERVICES)
         .with_yaml("{ message_timeout: 1s, processing_mode: { response_header_mode: SKIP } }")?;
@@ -124,7 +117,7 @@ fn translate(addresses: &Addresses, _: &String, out: &mut SnapshotBuilder) -> Re
         .with_filter("limit", &limit)
         .with_filter("processor", &processor);
     let chain = build::http_filter_chain(&manager);
-    let host = build::virtual_host("all", ["*"], [reject, route]);
+    let host = build::virtual_host("all", ["*"], [route]);
     out.add(&build::listener("ingress", addresses.ingress, [chain]))?
         .add(&build::route_configuration("routes", [host]))?
         .add(&build::eds_cluster(SERVICES).with_http2())?
@@ -168,12 +161,15 @@ async fn requests_are_processed_until_their_budget_is_spent() -> Result<(), BoxE
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
-async fn a_latin_1_header_evades_all_limits_unless_a_route_rejects_it() -> Result<(), BoxError> {
+async fn a_latin_1_header_evades_no_limit() -> Result<(), BoxError> {
     let (_envoy, _backend, ingress) = gateway(0).await?;
-    let ascii = [("x-user", "Ann B."), ("x-unchecked", "cafe")];
-    assert_eq!(get_with(ingress, "/", &ascii).await?.status, 429);
-    assert_eq!(latin_1_status(ingress, "x-unchecked").await?, 200);
-    assert_eq!(latin_1_status(ingress, "x-user").await?, 400);
+    assert_eq!(
+        get_with(ingress, "/", &[("x-user", "Ann B.")])
+            .await?
+            .status,
+        429
+    );
+    assert_eq!(latin_1_status(ingress, "x-user").await?, 429);
     Ok(())
 }
 

@@ -125,6 +125,47 @@ async fn a_header_that_is_not_utf_8_loses_no_access_log_entry() -> Result<(), Bo
 }
 
 #[tokio::test]
+async fn invalid_utf_8_at_any_depth_loses_no_entry_of_its_batch() -> Result<(), BoxError> {
+    let field = |number: u8, content: &[u8]| {
+        [
+            &[(number << 3) | 2, u8::try_from(content.len()).unwrap()],
+            content,
+        ]
+        .concat()
+    };
+    // The `request.path` of an entry, and a key in its `common_properties.metadata.filter_metadata`.
+    let entry = |text: &[u8]| {
+        // Field 17 needs a key of two bytes.
+        let namespaces = field(1, &field(1, text));
+        let metadata = field(
+            1,
+            &[
+                &[0x8a, 0x01, u8::try_from(namespaces.len()).unwrap()],
+                &namespaces[..],
+            ]
+            .concat(),
+        );
+        field(1, &[metadata, field(3, &field(5, text))].concat())
+    };
+    let batch = field(2, &[entry(b"/caf\xe9"), entry(b"/next")].concat());
+    let frame = [&[0, 0, 0, 0, u8::try_from(batch.len())?], &batch[..]].concat();
+
+    let (sender, mut lines) = mpsc::channel(2);
+    let (_stop, stopping) = watch::channel(false);
+    let mut service = AccessLogServiceServer::new(AccessLog {
+        lines: sender,
+        stopping,
+    });
+    let call = http::Request::post("/envoy.service.accesslog.v3.AccessLogService/StreamAccessLogs");
+    service
+        .call(call.body(axum::body::Body::from(frame))?)
+        .await?;
+    assert_eq!(lines.try_recv()?, "0 \"/caf\u{fffd}\"");
+    assert_eq!(lines.try_recv()?, r#"0 "/next""#);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_batch_that_cannot_be_decoded_is_reported() -> Result<(), BoxError> {
     let (sender, mut lines) = mpsc::channel(1);
     let (_stop, stopping) = watch::channel(false);
@@ -132,16 +173,13 @@ async fn a_batch_that_cannot_be_decoded_is_reported() -> Result<(), BoxError> {
         lines: sender,
         stopping,
     });
-    // A gRPC frame of five bytes, whose `identifier.log_name` is one byte of Latin-1.
-    let frame: &[u8] = b"\0\0\0\0\x05\x0a\x03\x12\x01\xe9";
+    // A gRPC frame of five bytes, whose `identifier.log_name` is longer than its message.
+    let frame: &[u8] = b"\0\0\0\0\x05\x0a\x03\x12\x09a";
     let call = http::Request::post("/envoy.service.accesslog.v3.AccessLogService/StreamAccessLogs");
     let call = call.body(axum::body::Body::from(frame))?;
     service.call(call).await?;
     let line = lines.try_recv()?;
-    assert!(
-        line.contains("log_name") && line.contains("UTF-8"),
-        "{line}"
-    );
+    assert!(line.contains("log_name"), "{line}");
     Ok(())
 }
 

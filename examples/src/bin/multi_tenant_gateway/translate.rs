@@ -1,10 +1,10 @@
 //! The translator. All hosts share one route configuration for HTTP. A host with a certificate also has a filter chain for its
 //! domain, and a route configuration of its own.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan::build::gateway::LiteralHeadersExt as _;
 use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Tables, Tracked};
@@ -80,7 +80,10 @@ fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site
 
     let (secret, routes) = (format!("{tenant}/{name}"), format!("https/{key}"));
     model.include_last_good(CERTIFICATE, &secret)?;
-    out.add(&route_configuration(&routes, vec![served]))?;
+    // A browser reuses a connection for all names in its certificate. After a 421, it connects again with the right server name.
+    let misdirected =
+        build::virtual_host("misdirected", ["*"], [build::direct_response("/", 421, "")]);
+    out.add(&route_configuration(&routes, vec![served, misdirected]))?;
     let tls = build::downstream_tls(secret).with_alpn(["h2", "http/1.1"]);
     let chain = chain(&routes).with_name(key);
     let mut chain = chain.with_server_names([&domain]).with_tls(&tls);
@@ -94,21 +97,42 @@ fn host(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<Arc<Site
     }))
 }
 
-/// The library checks the addresses, and finds two hosts with the same domain and network.
+/// An invalid or repeated network would make Envoy reject the shared listener. The library finds two hosts with the same domain and
+/// network.
 fn networks(clients: &[String]) -> Result<Vec<CidrRange>, BoxError> {
     if clients.len() > MAX_NETWORKS {
         return Err(format!("a host can have at most {MAX_NETWORKS} networks").into());
     }
     let mut ranges = Vec::new();
     for network in clients {
-        let malformed = || format!("the network {network:?} is not ADDRESS/LENGTH");
-        let (address, length) = network.split_once('/').ok_or_else(malformed)?;
-        ranges.push(CidrRange {
-            address_prefix: address.to_owned(),
-            prefix_len: Some(length.parse().map_err(|_| malformed())?),
-        });
+        let range = parse_network(network)
+            .ok_or_else(|| format!("the network {network:?} is not ADDRESS/LENGTH"))?;
+        if ranges.contains(&range) {
+            return Err(format!("the network {network:?} is repeated").into());
+        }
+        ranges.push(range);
     }
     Ok(ranges)
+}
+
+/// Clears the bits behind the prefix, as Envoy does, so that each network has one spelling.
+fn parse_network(network: &str) -> Option<CidrRange> {
+    let (address, length) = network.split_once('/')?;
+    let length: u32 = length.parse().ok()?;
+    let first = match address.parse().ok()? {
+        IpAddr::V4(address) => {
+            let mask = u32::MAX.checked_shl(Ipv4Addr::BITS.checked_sub(length)?);
+            IpAddr::from(address & Ipv4Addr::from_bits(mask.unwrap_or(0)))
+        }
+        IpAddr::V6(address) => {
+            let mask = u128::MAX.checked_shl(Ipv6Addr::BITS.checked_sub(length)?);
+            IpAddr::from(address & Ipv6Addr::from_bits(mask.unwrap_or(0)))
+        }
+    };
+    Some(CidrRange {
+        address_prefix: first.to_string(),
+        prefix_len: Some(length),
+    })
 }
 
 /// The library finds duplicate domains, but only this program knows their owners.
@@ -150,7 +174,6 @@ fn route(tenant: &str, rule: &Rule, model: &Reader) -> Result<Route, BoxError> {
         }
     };
     for (name, value) in &rule.headers {
-        // `with_request_header` takes a format, with which a tenant could read the environment of the proxy.
         route = route.with_literal_request_header(name, value);
     }
     Ok(match &rule.path {
@@ -169,8 +192,6 @@ fn backend(key: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), B
         let timeout = Duration::from_secs(check.timeout_seconds.into());
         cluster =
             cluster.with_health_check(build::http_health_check(&check.path).with_timeout(timeout));
-        // Envoy would otherwise use a removed endpoint for as long as it passes the health check.
-        cluster.ignore_health_on_host_removal = true;
     }
     out.add(&cluster)?;
     model.include(ENDPOINTS, key);

@@ -8,7 +8,7 @@ use super::fields::{
     listener_v1, local_limit, percent, route_retries, runtime_percent, server_tls, service_retries,
     validation,
 };
-use super::superseded;
+use super::{access, health_checks, superseded};
 use crate::schema::structure::{Body, Field};
 
 /// The words of `RetryStateImpl::parseRetryOn` and `parseRetryGrpcOn` in Envoy, which both read `retry_on`.
@@ -31,6 +31,9 @@ const RETRY_CONDITIONS: [&str; 16] = [
     "internal",
 ];
 
+/// The value in `trust_chain_verification`.
+const ACCEPT_UNTRUSTED: u64 = 1;
+
 /// The reported words of one `retry_on`, which can be a tenant's text of any length.
 const MAX_WORDS: usize = 5;
 
@@ -50,11 +53,16 @@ pub(super) fn faults(message: &str, body: Body<'_>) -> Vec<(String, Fault)> {
         local_limit::TYPE => Vec::from_iter(limit_that_is_off(body)),
         server_tls::TYPE => Vec::from_iter(unverified_clients(body)),
         client_tls::TYPE => Vec::from_iter(superseded::peer_names(body)),
-        cluster::TYPE => superseded::protocol_options(body),
+        cluster::TYPE => {
+            let mut faults = superseded::protocol_options(body);
+            faults.extend(health_checks::faults(body));
+            faults
+        }
         jwt::TYPE => Vec::from_iter(unused_providers(body)),
         listener::TYPE => {
             let mut faults = chains_without_inspector(body);
             faults.extend(inspector_before_proxy_header(body));
+            faults.extend(access::network_rules_on_quic(body));
             faults
         }
         route_retries::TYPE => unknown_retry_conditions(body, route_retries::RETRY_ON),
@@ -105,7 +113,15 @@ fn unverified_clients(context: Body<'_>) -> Option<(String, Fault)> {
         "has no effect without a trusted CA, so anyone can connect without a certificate",
         "set validation_context.trusted_ca or validation_context_sds_secret_config in common_tls_context",
     );
-    Some((server_tls::REQUIRES_CERTIFICATE.0.to_owned(), fault))
+    // With this mode, the author has chosen to admit unverified clients.
+    let commons = context.all(server_tls::COMMON);
+    let mut inline = commons.flat_map(|common| common.all(common_tls::INLINE));
+    let accepts_untrusted =
+        inline.any(|rules| rules.number(validation::TRUST_MODE) == ACCEPT_UNTRUSTED);
+    Some((
+        server_tls::REQUIRES_CERTIFICATE.0.to_owned(),
+        fault.admitting_if(!accepts_untrusted),
+    ))
 }
 
 /// These options alone make no certificate mandatory, see `DefaultCertValidator::initializeSslContexts`. Any other field can: a CA,

@@ -13,6 +13,8 @@ pub(super) struct Fault {
     /// The cause and the effect.
     pub(super) says: String,
     pub(super) remedy: &'static str,
+    /// Whether the setting is meant to refuse a peer that is now admitted. That makes it an error instead of an advisory.
+    pub(super) admits_peers: bool,
 }
 
 impl Fault {
@@ -21,7 +23,13 @@ impl Fault {
             value: String::new(),
             says: says.into(),
             remedy,
+            admits_peers: false,
         }
+    }
+
+    pub(super) fn admitting_if(mut self, admits_peers: bool) -> Self {
+        self.admits_peers = admits_peers;
+        self
     }
 
     pub(super) fn with_value(mut self, value: &str) -> Self {

@@ -33,7 +33,7 @@ messages! {
     typed_struct "xds.type.v3.TypedStruct" { URL "type_url" 1 }
     source "envoy.config.core.v3.ConfigSource" { ADS "ads" 3, SELF "self" 5 }
     address "envoy.config.core.v3.Address" { SOCKET "socket_address" 1 }
-    socket_address "envoy.config.core.v3.SocketAddress" { IP "address" 2, PORT "port_value" 3 }
+    socket_address "envoy.config.core.v3.SocketAddress" { PROTOCOL "protocol" 1, IP "address" 2, PORT "port_value" 3 }
     added_header "envoy.config.core.v3.HeaderValueOption" { HEADER "header" 1 }
     header "envoy.config.core.v3.HeaderValue" { NAME "key" 1 }
     http_options "envoy.config.core.v3.HttpProtocolOptions" { STREAM_DURATION "max_stream_duration" 4 }
@@ -43,6 +43,7 @@ messages! {
         FILTERS "listener_filters" 9, UDP "udp_listener_config" 18, API "api_listener" 19, DEFAULT_CHAIN "default_filter_chain" 25,
         BINDS "bind_to_port" 26, MATCHER "filter_chain_matcher" 32
     }
+    udp_options "envoy.config.listener.v3.UdpListenerConfig" { QUIC "quic_options" 7 }
     listener_v1 "envoy.config.listener.v3.Listener.DeprecatedV1" { BINDS "bind_to_port" 1 }
     api_listener "envoy.config.listener.v3.ApiListener" { MANAGER "api_listener" 1 }
     listener_filter "envoy.config.listener.v3.ListenerFilter" { CONFIG "typed_config" 3, DISABLED "filter_disabled" 4 }
@@ -88,7 +89,7 @@ messages! {
     }
     rds "envoy.extensions.filters.network.http_connection_manager.v3.Rds" { SOURCE "config_source" 1, NAME "route_config_name" 2 }
     http_filter "envoy.extensions.filters.network.http_connection_manager.v3.HttpFilter" {
-        NAME "name" 1, CONFIG "typed_config" 4, DISCOVERY "config_discovery" 5, IS_OPTIONAL "is_optional" 6
+        NAME "name" 1, CONFIG "typed_config" 4, DISCOVERY "config_discovery" 5, IS_OPTIONAL "is_optional" 6, DISABLED "disabled" 7
     }
     discovered_delegate "envoy.extensions.filters.http.composite.v3.DynamicConfig" { NAME "name" 1, DISCOVERY "config_discovery" 2 }
     local_limit "envoy.extensions.filters.http.local_ratelimit.v3.LocalRateLimit" {
@@ -99,18 +100,25 @@ messages! {
     }
     jwt_override "envoy.extensions.filters.http.jwt_authn.v3.PerRouteConfig" { REQUIREMENT "requirement_name" 2 }
     jwt_rule "envoy.extensions.filters.http.jwt_authn.v3.RequirementRule" { MATCH "match" 1, REQUIRES "requires" 2, REQUIREMENT "requirement_name" 3 }
+    jwt_requirement "envoy.extensions.filters.http.jwt_authn.v3.JwtRequirement" {
+        PROVIDER "provider_name" 1, AUDIENCES "provider_and_audiences" 2, ANY "requires_any" 3, ALL "requires_all" 4
+    }
     cors_policy "envoy.extensions.filters.http.cors.v3.CorsPolicy" { ORIGINS "allow_origin_string_match" 1 }
     legacy_cors "envoy.config.route.v3.CorsPolicy" { ORIGINS "allow_origin_string_match" 11 }
 
-    rbac_filter "envoy.extensions.filters.http.rbac.v3.RBAC" { RULES "rules" 1 }
+    rbac_filter "envoy.extensions.filters.http.rbac.v3.RBAC" { RULES "rules" 1, MATCHER "matcher" 4 }
+    network_rbac "envoy.extensions.filters.network.rbac.v3.RBAC" { RULES "rules" 1, MATCHER "matcher" 6 }
+    authz_override "envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute" { SETTINGS "check_settings" 2 }
+    password_override "envoy.extensions.filters.http.basic_auth.v3.BasicAuthPerRoute" { USERS "users" 1 }
+    key_override "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute" { KEYS "credentials" 1, CLIENTS "allowed_clients" 3 }
     rbac_override "envoy.extensions.filters.http.rbac.v3.RBACPerRoute" { FILTER "rbac" 2 }
-    rbac_rules "envoy.config.rbac.v3.RBAC" { POLICIES "policies" 2 }
+    rbac_rules "envoy.config.rbac.v3.RBAC" { ACTION "action" 1, POLICIES "policies" 2 }
     rbac_policy "envoy.config.rbac.v3.Policy" {
         PERMISSIONS "permissions" 1, PRINCIPALS "principals" 2, CONDITION "condition" 3, CHECKED_CONDITION "checked_condition" 4
     }
-    permission "envoy.config.rbac.v3.Permission" { ALL "and_rules" 1, ANY "or_rules" 2, HEADER "header" 4, NOT "not_rule" 8, PATH "url_path" 10 }
+    permission "envoy.config.rbac.v3.Permission" { ALL "and_rules" 1, ANY "or_rules" 2, EVERYTHING "any" 3, HEADER "header" 4, NOT "not_rule" 8, PATH "url_path" 10 }
     permissions "envoy.config.rbac.v3.Permission.Set" { RULES "rules" 1 }
-    principal "envoy.config.rbac.v3.Principal" { ALL "and_ids" 1, ANY "or_ids" 2, HEADER "header" 6, NOT "not_id" 8, PATH "url_path" 9 }
+    principal "envoy.config.rbac.v3.Principal" { ALL "and_ids" 1, ANY "or_ids" 2, EVERYONE "any" 3, HEADER "header" 6, NOT "not_id" 8, PATH "url_path" 9 }
     principals "envoy.config.rbac.v3.Principal.Set" { IDS "ids" 1 }
 
     routes "envoy.config.route.v3.RouteConfiguration" {
@@ -152,8 +160,12 @@ messages! {
         OPTIONS "typed_extension_protocol_options" 36, CUSTOM_TYPE "cluster_type" 38, BALANCERS "load_balancing_policy" 41,
         POOL "upstream_config" 48, DISCOVERY "type" 2, EDS "eds_cluster_config" 3, OUTLIERS "outlier_detection" 19,
         RING "ring_hash_lb_config" 23, SOCKET "transport_socket" 24, LOAD_REPORTS "lrs_server" 42, SOCKET_MATCHES "transport_socket_matches" 43,
-        COMMON_HTTP "common_http_protocol_options" 29, UPSTREAM_HTTP "upstream_http_protocol_options" 46
+        COMMON_HTTP "common_http_protocol_options" 29, UPSTREAM_HTTP "upstream_http_protocol_options" 46, NAME "name" 1,
+        HEALTH_CHECKS "health_checks" 8
     }
+    health_check "envoy.config.core.v3.HealthCheck" { HTTP "http_health_check" 8, TLS "tls_options" 21 }
+    health_tls "envoy.config.core.v3.HealthCheck.TlsOptions" { PROTOCOLS "alpn_protocols" 1 }
+    http_check "envoy.config.core.v3.HealthCheck.HttpHealthCheck" { HOST "host" 1, CODEC "codec_client_type" 10 }
     eds "envoy.config.cluster.v3.Cluster.EdsClusterConfig" { SOURCE "eds_config" 1 }
     outliers "envoy.config.cluster.v3.OutlierDetection" {
         ERRORS "consecutive_5xx" 1, ENFORCES_RATE "enforcing_success_rate" 6, RATE_HOSTS "success_rate_minimum_hosts" 7,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use portolan_resources::reflect::HTTP_FILTERS;
 
-use super::fields::{discovery, entry, jwt};
+use super::access::ACCESS_FILTERS;
+use super::fields::{discovery, entry, http_filter, jwt};
 use crate::schema::messages::message_named;
 use crate::schema::structure::Body;
 
@@ -33,6 +34,8 @@ pub(super) struct Filter {
     pub(super) package: Option<&'static str>,
     /// The keys of `requirement_map`, if this is a JWT filter with a known configuration.
     pub(super) requirements: Option<Arc<BTreeSet<String>>>,
+    /// Whether it runs only for the routes that turn it on.
+    pub(super) is_disabled: bool,
 }
 
 impl Filters {
@@ -52,6 +55,7 @@ impl Filters {
             name: name.to_owned(),
             package: config.and_then(|(message, _)| package_of(message)),
             requirements,
+            is_disabled: false,
         });
     }
 
@@ -62,10 +66,36 @@ impl Filters {
                 name: name.to_owned(),
                 package: url.as_text().rsplit('/').next().and_then(package_of),
                 requirements: None,
+                is_disabled: false,
             };
             self.is_open |= filter.delegates();
             self.known.push(filter);
         }
+    }
+
+    /// Adds the filter in an `HttpFilter` message.
+    pub(super) fn add_http_filter(&mut self, filter: Body<'_>) {
+        let name = filter.text(http_filter::NAME);
+        let first = self.known.len();
+        match filter.message(http_filter::DISCOVERY) {
+            Some(source) => self.add_discovered(name, source),
+            None => self.add(name, filter.any(http_filter::CONFIG)),
+        }
+        for added in &mut self.known[first..] {
+            added.is_disabled = filter.number(http_filter::DISABLED) != 0;
+        }
+    }
+
+    /// Whether the filter of this name refuses clients, but only on the routes that turn it on.
+    pub(super) fn has_disabled_access_filter(&self, name: &str) -> bool {
+        let is_for_access = |filter: &Filter| {
+            filter
+                .package
+                .is_some_and(|own| ACCESS_FILTERS.contains(&own))
+        };
+        self.known
+            .iter()
+            .any(|filter| filter.name == name && filter.is_disabled && is_for_access(filter))
     }
 
     /// Whether a filter can set any path, host or header. That of a third party can.

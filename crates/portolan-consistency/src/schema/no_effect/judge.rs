@@ -186,7 +186,14 @@ impl<'a> Judge<'a> {
             "no HTTP filter of these routes has this name, so Envoy ignores the override",
             "use the name that the filter has in http_filters, or add the filter; if it comes later, wrap the override in a FilterConfig with is_optional",
         );
-        Some(fault.with_suggestion(meant))
+        let only_turns_on = entry.package.is_none();
+        let leaves_rule_off =
+            only_turns_on && meant.is_some_and(|name| filters.has_disabled_access_filter(name));
+        Some(
+            fault
+                .with_suggestion(meant)
+                .admitting_if(entry.restricts || leaves_rule_off),
+        )
     }
 
     /// A filter ignores an override under its name that has the type of another filter.
@@ -222,7 +229,8 @@ impl<'a> Judge<'a> {
             .filter(|filter| filter.package == Some(package));
         let meant = closest(&entry.key, of_same_type.map(|filter| &*filter.name));
         let remedy = "use the name of the filter that has the override's type as the key";
-        Some(Fault::new(says, remedy).with_suggestion(meant))
+        let fault = Fault::new(says, remedy).with_suggestion(meant);
+        Some(fault.admitting_if(entry.restricts && !entry.is_optional))
     }
 
     fn targets(&self, entry: &Override) -> Arc<Targets> {

@@ -17,8 +17,15 @@ const MAX_COMPARED: usize = 64;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Owner {
     Route,
-    JwtRule { has_requirement: bool },
-    Rbac,
+    JwtRule {
+        has_requirement: bool,
+        /// Whether it requires a token, and no rule for all paths does.
+        is_only_guard: bool,
+    },
+    Rbac {
+        /// Whether a request that meets the condition is refused.
+        refuses: bool,
+    },
 }
 
 /// A condition that requests fail.
@@ -81,12 +88,23 @@ impl Unmet {
             Owner::Route => "this route",
             Owner::JwtRule {
                 has_requirement: true,
+                ..
             } => "this JWT rule, and its paths are open unless another rule matches",
             Owner::JwtRule { .. } => "this JWT rule",
-            Owner::Rbac => "this condition of RBAC",
+            Owner::Rbac { .. } => "this condition of RBAC",
         };
         let says = format!("{}, so {requests} matches {effect}", self.cause);
-        Fault::new(says, self.remedy).with_value(&self.value)
+        let is_guard = matches!(
+            owner,
+            Owner::JwtRule {
+                is_only_guard: true,
+                ..
+            } | Owner::Rbac { refuses: true }
+        );
+        // A careful rule can refuse an unusual request on purpose, such as one for `/logs-*`. A star as a whole segment is a wildcard.
+        let is_mistake = self.exception != Exception::Unusual || self.value.ends_with("/*");
+        let fault = Fault::new(says, self.remedy).with_value(&self.value);
+        fault.admitting_if(is_guard && is_mistake)
     }
 }
 

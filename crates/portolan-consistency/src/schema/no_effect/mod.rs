@@ -10,8 +10,11 @@
 //! 3. Later, the listener renames its filter. `partners.rs` finds the resources that depend on these filters, and step 2 runs again for
 //!    their stored summaries. Any other edit of the listener judges no route.
 //!
+//! A fault is an advisory, unless the ignored setting would refuse a client. `access.rs` recognizes such settings.
+//!
 //! `grpc/` has the rules for proxyless gRPC. They start at its listeners, and have summaries and indexes of their own.
 
+mod access;
 mod alone;
 mod clusters;
 mod domains;
@@ -19,6 +22,7 @@ mod fault;
 mod fields;
 mod filters;
 mod grpc;
+mod health_checks;
 mod intake;
 mod judge;
 mod matches;
@@ -219,6 +223,11 @@ fn report(
         if checks.ignores_field(kind, &path) {
             continue;
         }
+        let severity = if fault.admits_peers {
+            Severity::Error
+        } else {
+            Severity::Warning
+        };
         findings.push(Finding {
             key: FindingKey {
                 type_url: type_url.clone(),
@@ -228,20 +237,23 @@ fn report(
                 target: None,
                 nth: findings.len(),
             },
-            severity: Severity::Warning,
+            severity,
             path,
             places: None,
             says: fault.says,
             remedy: Some(fault.remedy),
             is_duplicate_claim: false,
-            policy: checks.policy(kind),
+            policy: checks.policy_of(kind, severity),
         });
     }
-    if !checks.has_policy(kind) {
-        return store.set_advisories((type_url, name), findings);
-    }
     store.remove_of(&type_url, Some(&name), kind);
+    let mut advisories = Vec::new();
     for finding in findings {
-        store.put(finding);
+        if checks.has_policy(kind) || finding.severity == Severity::Error {
+            store.put(finding);
+        } else {
+            advisories.push(finding);
+        }
     }
+    store.set_advisories((type_url, name), advisories);
 }

@@ -6,13 +6,14 @@ use portolan_core::Name;
 use portolan_core::internal::text::cut_chars;
 use portolan_resources::reflect::convert_typed_structs;
 
+use super::access::{self, Effect};
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
 use super::fields::{
     action, api_listener, assignment, common_tls, discovered_delegate, discovery, entry,
-    envoy_grpc, extension, host, http_filter, jwt_override, jwt_rule, listener, manager,
-    network_filter, permission, principal, rbac_override, rds, route, route_match, routes,
-    server_tls, split, tcp_proxy, weighted, wrapper,
+    envoy_grpc, extension, host, http_filter, jwt, jwt_override, jwt_rule, listener, manager,
+    network_filter, permission, principal, rbac_override, rbac_rules, rds, route, route_match,
+    routes, server_tls, split, tcp_proxy, weighted, wrapper,
 };
 use super::filters::{Filters, package_of};
 use super::intake::Pipeline;
@@ -62,6 +63,10 @@ struct Reader<'a> {
     host_matching: Option<HostMatching>,
     /// Whether the resource is the listener of a gRPC server.
     is_grpc_server: bool,
+    /// That of the RBAC condition around the current message.
+    effect: Effect,
+    /// Whether the last JWT filter requires a token for the paths that its other rules miss.
+    has_default_token: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -71,6 +76,7 @@ impl<'a> Reader<'a> {
         }
         let outer_manager = self.manager;
         let outer_host = self.host;
+        let outer_effect = self.effect;
         self.note_filters(plan.name, body, location);
         self.note_settings(plan.name, body, location);
         self.note_matches(plan.name, body, location);
@@ -90,6 +96,7 @@ impl<'a> Reader<'a> {
         });
         self.manager = outer_manager;
         self.host = outer_host;
+        self.effect = outer_effect;
     }
 
     fn note_filters(&mut self, message: &str, body: Body<'_>, location: &Location<'_>) {
@@ -122,13 +129,7 @@ impl<'a> Reader<'a> {
                     },
                 })
             }
-            http_filter::TYPE => {
-                let name = body.text(http_filter::NAME);
-                match body.message(http_filter::DISCOVERY) {
-                    Some(source) => self.filters().add_discovered(name, source),
-                    None => self.filters().add(name, body.any(http_filter::CONFIG)),
-                }
-            }
+            http_filter::TYPE => self.filters().add_http_filter(body),
             discovered_delegate::TYPE => {
                 let source = body
                     .message(discovered_delegate::DISCOVERY)
@@ -213,12 +214,18 @@ impl<'a> Reader<'a> {
                 }
             }
             route::TYPE => self.conditions(body.message(route::MATCH), Owner::Route, location),
+            jwt::TYPE => self.has_default_token = access::requires_token_by_default(body),
             jwt_rule::TYPE => {
                 let has_requirement =
                     body.has(jwt_rule::REQUIRES) || body.has(jwt_rule::REQUIREMENT);
-                let owner = Owner::JwtRule { has_requirement };
+                let is_only_guard = access::requires_token(body) && !self.has_default_token;
+                let owner = Owner::JwtRule {
+                    has_requirement,
+                    is_only_guard,
+                };
                 self.conditions(body.message(jwt_rule::MATCH), owner, location);
             }
+            rbac_rules::TYPE => self.effect = Effect::of_rules(body, location.field.1),
             permission::TYPE => {
                 self.rbac_test(body, permission::PATH, permission::HEADER, location)
             }
@@ -234,8 +241,12 @@ impl<'a> Reader<'a> {
     }
 
     fn rbac_test(&mut self, rule: Body<'_>, path: Field, header: Field, location: &Location<'_>) {
+        if [permission::NOT.0, principal::NOT.0].contains(&location.field.1) {
+            self.effect = self.effect.negated();
+        }
         if let Some(unmet) = unmet_in_rbac(rule, path, header) {
-            self.add_unmet(&unmet, Owner::Rbac, location);
+            let refuses = self.effect == Effect::Refuses;
+            self.add_unmet(&unmet, Owner::Rbac { refuses }, location);
         }
     }
 
@@ -301,6 +312,7 @@ impl<'a> Reader<'a> {
                     key: key.to_owned(),
                     package,
                     only_disables: is_disabled || config.is_some_and(only_disables),
+                    restricts: !is_disabled && config.is_some_and(access::override_restricts),
                     is_disabled,
                     is_optional,
                     targets: targets.clone(),

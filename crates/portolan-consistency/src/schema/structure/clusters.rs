@@ -3,8 +3,8 @@ use super::endpoints::addresses;
 use super::extension_kinds::{Kind, kind_of};
 use super::formats::ENTRY_KEY;
 use super::reporter::Reporter;
-use super::routes;
 use super::unused::may_be_unused;
+use super::{routes, upstreams};
 
 pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
 pub(super) const CLUSTER_TYPE: Field = Field("cluster_type", 38);
@@ -57,10 +57,11 @@ const PROVIDERS: [&str; 2] = [
 ];
 
 /// The options for HTTP in [`EXTENSION_OPTIONS`].
-const HTTP_PROTOCOL_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+pub(super) const HTTP_PROTOCOL_OPTIONS: &str =
+    "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
 
 /// The transport socket without TLS.
-const RAW_BUFFER: &str = "envoy.extensions.transport_sockets.raw_buffer.v3.RawBuffer";
+pub(super) const RAW_BUFFER: &str = "envoy.extensions.transport_sockets.raw_buffer.v3.RawBuffer";
 
 /// The default sizes of a ring, and the default time of an ejection in nanoseconds.
 const DEFAULT_MINIMUM_RING_SIZE: u64 = 1024;
@@ -251,21 +252,7 @@ fn protocols(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
             reporter.envoy(path, says, "use a type such as HttpProtocolOptions");
         }
     }
-    // Options in an extension can select HTTP/2 in several ways.
-    let can_use_http2 = cluster.has(HTTP2_OPTIONS) || cluster.has(EXTENSION_OPTIONS);
-    if can_use_http2 {
-        return;
-    }
-    for (at, check) in cluster.all(HEALTH_CHECKS).enumerate() {
-        if check.has(GRPC_HEALTH_CHECK) {
-            let path = format!("health_checks[{at}].grpc_health_check");
-            reporter.envoy(
-                path,
-                "needs HTTP/2",
-                "set the options for HTTP/2 of the cluster",
-            );
-        }
-    }
+    upstreams::http_options(cluster, reporter);
 }
 
 /// Clients negotiate the version of HTTP during the TLS handshake.

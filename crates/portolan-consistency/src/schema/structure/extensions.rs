@@ -119,8 +119,21 @@ pub(super) fn typed(extension: Body<'_>, reporter: &mut Reporter<'_>) {
 }
 
 pub(super) fn host_predicate(predicate: Body<'_>, reporter: &mut Reporter<'_>) {
-    if let Some((message, _)) = predicate.any(CONFIG_3) {
-        compare_kinds(message, Kind::RetryHostPredicate, reporter);
+    if !may_be_unused(Kind::RetryHostPredicate, reporter.location) {
+        require(
+            predicate,
+            CONFIG_3,
+            None,
+            Some(Kind::RetryHostPredicate),
+            reporter,
+        );
+    }
+}
+
+/// A client uses the priority of a retry policy exactly if it uses the host predicates.
+pub(super) fn retry_priority(priority: Body<'_>, reporter: &mut Reporter<'_>) {
+    if !may_be_unused(Kind::RetryHostPredicate, reporter.location) {
+        require(priority, CONFIG_3, None, None, reporter);
     }
 }
 

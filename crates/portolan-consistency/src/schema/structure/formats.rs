@@ -20,12 +20,13 @@ pub(super) const LIST_VALUE: Field = Field("list_value", 6);
 pub(super) const LIST_VALUES: Field = Field("values", 1);
 
 /// The messages whose added headers are format strings. Others send their values as they are.
-pub(super) const FORMATTED_HEADERS: [&str; 8] = [
+pub(super) const FORMATTED_HEADERS: [&str; 9] = [
     "envoy.config.route.v3.Route",
     "envoy.config.route.v3.VirtualHost",
     "envoy.config.route.v3.RouteConfiguration",
     "envoy.config.route.v3.WeightedCluster.ClusterWeight",
     "envoy.config.common.mutation_rules.v3.HeaderMutation",
+    "envoy.config.core.v3.HealthCheck.GrpcHealthCheck",
     "envoy.config.core.v3.HealthCheck.HttpHealthCheck",
     "envoy.extensions.filters.http.local_ratelimit.v3.LocalRateLimit",
     "envoy.extensions.filters.network.http_connection_manager.v3.ResponseMapper",

@@ -14,9 +14,11 @@ mod extensions;
 mod filters;
 mod forbidden;
 mod formats;
+mod health_checks;
 mod jwt;
 mod listeners;
 mod matches;
+mod passwords;
 mod patterns;
 mod per_route;
 mod reporter;
@@ -30,6 +32,7 @@ mod tests;
 mod tls;
 mod udp;
 mod unused;
+mod upstreams;
 mod urls;
 mod values;
 
@@ -184,6 +187,16 @@ const CHECKS: &[(&str, Check)] = &[
         extensions::host_predicate,
     ),
     ("envoy.config.trace.v3.Tracing.Http", extensions::tracer),
+    (
+        "envoy.config.route.v3.RetryPolicy.RetryPriority",
+        extensions::retry_priority,
+    ),
+    (health_checks::GRPC, health_checks::grpc),
+    (health_checks::HTTP, health_checks::http),
+    (health_checks::PAYLOAD, health_checks::payload),
+    (passwords::FILTER, passwords::users),
+    (passwords::OVERRIDE, passwords::users),
+    (upstreams::CIRCUIT_BREAKERS, upstreams::circuit_breakers),
     (services::HEALTH_CHECK, services::health_check),
     (services::ACCESS_LOG, services::transport_version),
     (services::API_SOURCE, services::transport_version),

@@ -16,7 +16,14 @@ pub(super) const TRUSTED_CA: Field = Field("trusted_ca", 1);
 pub(super) const CUSTOM_VALIDATOR: Field = Field("custom_validator_config", 12);
 
 /// A config dump has this text in place of a key. The readers of dumps report it.
-const REDACTED: &[u8] = b"[redacted]";
+pub(super) const REDACTED: &[u8] = b"[redacted]";
+
+const SECRET: &str = "envoy.extensions.transport_sockets.tls.v3.Secret";
+const LISTENER_SOCKETS: [&str; 3] = [
+    "envoy.extensions.transport_sockets.quic.v3.QuicDownstreamTransport",
+    "envoy.extensions.transport_sockets.starttls.v3.StartTlsConfig",
+    "envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext",
+];
 
 const MIN_RSA_BITS: usize = 2048;
 
@@ -40,6 +47,7 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
     let certified = chain.and_then(|chain| first_certificate(chain, CERTIFICATE_CHAIN, reporter));
     if let Some((chain, key)) = chain.zip(certified.as_ref()) {
         strength(chain, key, reporter);
+        names(chain, reporter);
     }
     if let Some(chain) = chain
         && reporter.warns
@@ -152,6 +160,23 @@ fn strength(chain: &[u8], key: &PublicKey, reporter: &mut Reporter<'_>) {
         says,
         "issue the certificate for an RSA key of at least 2048 bits, or for a key on P-256, P-384 or P-521",
     );
+}
+
+/// `ServerContextImpl::generateHashForSessionContextId` needs a name, so only the certificate of a listener does.
+fn names(chain: &[u8], reporter: &mut Reporter<'_>) {
+    let own = blocks(chain).into_iter().find(Block::is_certificate);
+    if !own.is_some_and(|own| own.lacks_names()) {
+        return;
+    }
+    let says = "has neither a CN nor a DNS name, IP address or URI as a SAN, which Envoy requires in a listener";
+    let remedy = "issue the certificate for the names that clients use";
+    let is_in = |message: &str| reporter.location.is_inside(message);
+    if LISTENER_SOCKETS.into_iter().any(is_in) {
+        reporter.envoy(CERTIFICATE_CHAIN.0, says, remedy);
+    } else if reporter.parent == SECRET {
+        // The secret is valid if only clusters use it.
+        reporter.warn(CERTIFICATE_CHAIN.0, says.to_owned(), remedy);
+    }
 }
 
 /// Envoy accepts such a certificate, and its peers do not. They can often do without an expired issuer.

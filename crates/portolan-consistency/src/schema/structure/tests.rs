@@ -22,7 +22,15 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
         of_jwt(),
         of_services(),
     ];
-    parts.into_iter().flatten().collect()
+    let declared = [
+        health_checks::FIELDS,
+        passwords::FIELDS,
+        udp::SOCKET_FIELDS,
+        upstreams::FIELDS,
+    ]
+    .concat();
+    let declared = declared.into_iter().map(|(name, own)| (name, own.to_vec()));
+    parts.into_iter().flatten().chain(declared).collect()
 }
 
 fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {

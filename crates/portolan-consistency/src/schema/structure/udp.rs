@@ -9,6 +9,7 @@ use super::extensions::{CONFIG_3, CONFIG_4, DISCOVERY_5};
 use super::filters::NETWORK_FILTERS;
 use super::listeners::{ADDRESS, DEFAULT_FILTER_CHAIN, FILTER_CHAINS, is_udp};
 use super::reporter::Reporter;
+use super::tls::{ALPN_PROTOCOLS, COMMON_TLS_CONTEXT};
 use crate::schema::messages::message_named;
 
 pub(super) const API_LISTENER: Field = Field("api_listener", 19);
@@ -27,6 +28,27 @@ pub(super) const MANAGER: &str =
 const QUIC_SOCKET: &str = "envoy.extensions.transport_sockets.quic.v3.QuicDownstreamTransport";
 const TCP_FILTERS: &str = "envoy.extensions.filters.listener.";
 const UDP_FILTERS: &str = "envoy.extensions.filters.udp.";
+
+const TLS_CONTEXT: Field = Field("downstream_tls_context", 1);
+
+/// The sockets of a listener that wrap another one, with the field that has it.
+const WRAPPERS: [(&str, Field); 2] = [
+    (
+        "envoy.extensions.transport_sockets.tap.v3.Tap",
+        Field("transport_socket", 2),
+    ),
+    (
+        "envoy.extensions.transport_sockets.tcp_stats.v3.Config",
+        Field("transport_socket", 1),
+    ),
+];
+
+#[cfg(test)]
+pub(super) const SOCKET_FIELDS: &[(&str, &[Field])] = &[
+    (QUIC_SOCKET, &[TLS_CONTEXT]),
+    (WRAPPERS[0].0, &[WRAPPERS[0].1]),
+    (WRAPPERS[1].0, &[WRAPPERS[1].1]),
+];
 
 /// The value of `HTTP3` in `codec_type`.
 const HTTP3: u64 = 3;
@@ -158,13 +180,24 @@ fn filter_type(
 fn tcp(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     for (at, chain) in chains(listener) {
         let socket = chain.message(TRANSPORT_SOCKET);
-        if let Some((QUIC_SOCKET, _)) = socket.and_then(|socket| socket.any(CONFIG_3)) {
+        if socket.and_then(innermost_type) == Some(QUIC_SOCKET) {
             reporter.envoy(
                 format!("{}.transport_socket", chain_path(at)),
                 "must not be a QuicDownstreamTransport on a TCP listener, where it crashes Envoy",
                 "use a DownstreamTlsContext, or for HTTP/3 set the address's protocol to UDP",
             );
         }
+    }
+}
+
+/// The type of a socket, or of the socket inside its wrappers.
+fn innermost_type(mut socket: Body<'_>) -> Option<&str> {
+    loop {
+        let (message, config) = socket.any(CONFIG_3)?;
+        let Some((_, inner)) = WRAPPERS.iter().find(|(wrapper, _)| *wrapper == message) else {
+            return Some(message);
+        };
+        socket = config.message(*inner)?;
     }
 }
 
@@ -206,6 +239,15 @@ fn quic_chain(chain: Body<'_>, at: Option<usize>, reporter: &mut Reporter<'_>) {
             "use that type, with the TLS settings in its downstream_tls_context",
         );
     }
+    if chain.message(TRANSPORT_SOCKET).is_some_and(excludes_h3) {
+        let context =
+            "transport_socket.quic_downstream_transport.downstream_tls_context.common_tls_context";
+        reporter.envoy(
+            format!("{}.{context}.alpn_protocols", chain_path(at)),
+            "must contain h3 on a QUIC listener, or each handshake fails",
+            "remove the list, or set it to h3",
+        );
+    }
     // Envoy compares the type URL itself, so it also rejects a connection manager that is discovered or wrapped.
     let last = chain.all(NETWORK_FILTERS).last();
     let last_config = last.and_then(|filter| filter.any(CONFIG_4));
@@ -216,6 +258,19 @@ fn quic_chain(chain: Body<'_>, at: Option<usize>, reporter: &mut Reporter<'_>) {
             "put one into the typed_config of the last filter",
         );
     }
+}
+
+/// Envoy ACKs such a socket, but `EnvoyQuicServerSession::SelectAlpn` then finds no protocol. Envoy splits each element at its commas.
+fn excludes_h3(socket: Body<'_>) -> bool {
+    let Some((QUIC_SOCKET, config)) = socket.any(CONFIG_3) else {
+        return false;
+    };
+    let common = config
+        .message(TLS_CONTEXT)
+        .and_then(|tls| tls.message(COMMON_TLS_CONTEXT));
+    let lists = common.unwrap_or(Body::EMPTY).all(ALPN_PROTOCOLS);
+    let offered = Vec::from_iter(lists.flat_map(|list| list.as_text().split(',')));
+    !matches!(offered[..], [] | [""]) && !offered.contains(&"h3")
 }
 
 /// A third party's socket can extend that of QUIC. Another rule reports a socket without a configuration, or with one of

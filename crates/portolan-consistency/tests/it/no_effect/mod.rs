@@ -1,7 +1,9 @@
 //! Settings that clients ACK, and that do not work.
 
+mod access;
 mod changes;
 mod grpc;
+mod health_checks;
 mod overrides;
 mod parts;
 mod rules;

@@ -1,7 +1,7 @@
 //! Small resources in the text format. The listener `in` uses the routes `r`, which lead to the cluster `web`.
 
-use portolan_consistency::Checks;
 use portolan_consistency::schema::RegexLimit;
+use portolan_consistency::{Checks, FindingKind};
 use portolan_core::Resource;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 
@@ -25,11 +25,11 @@ pub(super) fn all_checks() -> Checks {
     Checks::all(RegexLimit::RAISED)
 }
 
+/// The advisories, and the settings without effect that are errors.
 pub(super) fn advisories<const N: usize>(checks: &Checks, resources: [Resource; N]) -> Vec<String> {
     let report = checks.check(&snapshot(resources));
-    report
-        .advisories()
-        .iter()
+    let all = report.advisories().iter().chain(report.findings());
+    all.filter(|finding| finding.kind() == FindingKind::NoEffect)
         .map(ToString::to_string)
         .collect()
 }

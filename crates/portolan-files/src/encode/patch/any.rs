@@ -7,13 +7,14 @@ use prost_reflect::MessageDescriptor;
 
 use super::hints::missing_type;
 use super::present::Present;
+use super::sockets::lost_layer;
 use crate::encode::well_known::is_packed_as_value;
 use crate::encode::{Encoder, delimit};
 use crate::tree::Node;
 
 /// The fields of `google.protobuf.Any`.
 const TYPE_URL: u32 = 1;
-const VALUE: u32 = 2;
+pub(super) const VALUE: u32 = 2;
 
 impl Encoder<'_> {
     pub(super) fn patch_any(
@@ -37,7 +38,11 @@ impl Encoder<'_> {
         }
         if !keeps_type {
             if let Some((url, message)) = self.new_type(node) {
+                let start = out.len();
                 self.pack(url, &message, label, &[], node, out);
+                if let Some(reason) = lost_layer(self.schema, present.bytes(), &out[start..]) {
+                    self.problems.error(node.at, reason);
+                }
             }
             return;
         }

@@ -4,6 +4,7 @@ mod errors;
 mod extensions;
 mod round_trip;
 mod rules;
+mod sockets;
 
 use portolan_files::PatchError;
 use portolan_resources::build;

@@ -123,8 +123,10 @@ fn manager(calls: &[Call]) -> HttpConnectionManager {
             3 => manager.with_filter(text, &build::local_rate_limit(call.number, call.time())),
             4 => manager.with_filter(text, &build::global_rate_limit(text, text)),
             5 => manager.with_filter(text, &build::gzip()),
-            6 => manager
-                .with_access_log(&build::file_access_log(text).with_json_format([(text, text)])),
+            6 => manager.with_access_log(
+                &build::file_access_log(text)
+                    .with_json_format([(text, build::Format::trusted(text))]),
+            ),
             7 => manager.with_trusted_hops(call.number),
             8 => manager.without_host_port(),
             _ => manager.with_edge_settings(),

@@ -145,9 +145,10 @@ pub(super) async fn hosts_and_locations(envoy: &Path) -> Result<(), TestError> {
     let (proxy, _backend) = start(envoy, routes).await?;
     for (index, text) in texts.iter().enumerate() {
         let reply = exchange(&proxy, &format!("GET /redirect/{index}/"), "").await?;
+        let path = percent_encoded(text);
         has_only(
             &reply.head,
-            &[("location", &format!("http://h{text}/{text}/"))],
+            &[("location", &format!("http://h{text}/{path}/"))],
         )?;
         let reply = exchange(&proxy, &format!("GET /host/{index}/"), "").await?;
         has_only(&reply.body, &[("host", &format!("h{text}"))])?;
@@ -157,6 +158,22 @@ pub(super) async fn hosts_and_locations(envoy: &Path) -> Result<(), TestError> {
         has_only(&reply.head, &[("location", &format!("http://h/{text}"))])?;
     }
     Ok(())
+}
+
+/// The path for a text of [`PIECES`]. These have no escape, but two of them can join to one.
+fn percent_encoded(text: &str) -> String {
+    let mut path = String::new();
+    for (at, byte) in text.bytes().enumerate() {
+        let digits = text.get(at + 1..at + 3);
+        let is_lone_percent =
+            byte == b'%' && digits.is_none_or(|digits| u8::from_str_radix(digits, 16).is_err());
+        if is_lone_percent || !byte.is_ascii_graphic() || b"[]\"\\".contains(&byte) {
+            path += &format!("%{byte:02X}");
+        } else {
+            path.push(byte.into());
+        }
+    }
+    path
 }
 
 fn texts() -> Vec<String> {

@@ -107,6 +107,11 @@ pub(super) async fn rules(envoy: &Path) -> Result<(), TestError> {
             ("tcp", by_header(office())),
             ("balancer", by_header(only(BALANCER))),
             ("network_rbac", behind(build::network_rbac("l", office()))),
+            ("no-hops", http_chain(manager.clone())),
+            (
+                "private",
+                http_chain(reporting().with_filter("rbac", &build::rbac(only(BALANCER)))),
+            ),
             ("http", http_chain(manager.with_trusted_hops(0))),
         ] {
             out.add(&build::listener(name, LOCAL, [chain]).with_proxy_protocol())?;
@@ -123,7 +128,11 @@ pub(super) async fn rules(envoy: &Path) -> Result<(), TestError> {
         ("tcp", Some(OUTSIDE), forged.as_str(), None),
         ("tcp", None, forged.as_str(), None),
         ("balancer", Some(OUTSIDE), "", None),
-        ("network_rbac", Some(INSIDE), "", None),
+        ("network_rbac", Some(INSIDE), "", Some("200")),
+        ("network_rbac", Some(OUTSIDE), "", None),
+        ("no-hops", Some(INSIDE), "", Some("200")),
+        ("no-hops", Some(OUTSIDE), forged.as_str(), Some("403")),
+        ("private", Some(OUTSIDE), "", Some("403")),
         ("http", Some(INSIDE), "", Some("200")),
         ("http", Some(OUTSIDE), forged.as_str(), Some("403")),
     ] {
@@ -180,9 +189,11 @@ pub(super) async fn full_cluster(envoy: &Path) -> Result<(), TestError> {
 pub(super) async fn removed_endpoints(envoy: &Path) -> Result<(), TestError> {
     let backend = Backend::start("db").await?;
     let fill = |out: &mut SnapshotBuilder, endpoint: Option<SocketAddr>| {
-        for name in ["default", "ignoring"] {
+        for name in ["default", "keeping"] {
             let mut cluster = build::eds_cluster(name).with_health_check(build::tcp_health_check());
-            cluster.ignore_health_on_host_removal = name == "ignoring";
+            if name == "keeping" {
+                cluster.ignore_health_on_host_removal = false;
+            }
             out.add(&build::tcp_listener(name, LOCAL, name))?
                 .add(&cluster)?
                 .add(&build::assignment(name, endpoint))?;
@@ -191,9 +202,9 @@ pub(super) async fn removed_endpoints(envoy: &Path) -> Result<(), TestError> {
     };
     let proxy = Proxy::start(envoy, &|out| fill(out, Some(backend.address()))).await?;
     proxy.plane.publish(|out| fill(out, None))?;
-    proxy.counts("cluster.default.update_success", 2).await?;
-    proxy.counts("cluster.ignoring.membership_total", 0).await?;
-    let response = proxy.request("default", "", "").await?;
+    proxy.counts("cluster.keeping.update_success", 2).await?;
+    proxy.counts("cluster.default.membership_total", 0).await?;
+    let response = proxy.request("keeping", "", "").await?;
     ensure(response.ends_with("db"), format!("{response:?}"))
 }
 

@@ -63,7 +63,8 @@ fn check_client(common: Body<'_>, place: Place<'_>, faults: &mut Faults) {
     const REMEDY: &str = "name a certificate provider of the client's bootstrap in ca_certificate_provider_instance and tls_certificate_provider_instance, as grpc_upstream_tls does";
     check_common(common, place, faults);
     let (step, context) = validation_context(common);
-    if !has_authority_provider(common) && !context.has(validation::SYSTEM_ROOTS) {
+    let has_authority = has_authority_provider(common) || context.has(validation::SYSTEM_ROOTS);
+    if !has_authority {
         let fault = Fault::new(
             "is not set, and gRPC reads no authority from a file or SDS, so it NACKs the cluster",
             REMEDY,
@@ -83,10 +84,11 @@ fn check_client(common: Body<'_>, place: Place<'_>, faults: &mut Faults) {
             "gRPC ignores this field, and accepts each certificate of the authority",
             "list the names in match_subject_alt_names, as grpc_upstream_tls does",
         );
+        // Without an authority, gRPC NACKs the cluster and so connects to nobody.
         faults.add(
             format_args!("{place}{step}."),
             validation::TYPED_NAMES.0,
-            fault,
+            fault.admitting_if(has_authority),
         );
     }
 }
@@ -135,10 +137,11 @@ fn check_common_of_server(common: Body<'_>, place: Place<'_>, faults: &mut Fault
             "gRPC ignores this field, and accepts each certificate of the authority",
             BY_RBAC,
         );
+        // Without its own certificate, the server NACKs the listener and so admits nobody.
         faults.add(
             format_args!("{place}{step}."),
             validation::TYPED_NAMES.0,
-            fault,
+            fault.admitting_if(has_own_provider(common)),
         );
     }
 }

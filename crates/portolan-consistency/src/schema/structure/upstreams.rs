@@ -1,0 +1,202 @@
+//! The HTTP options and circuit breakers of a cluster, and the settings that depend on them.
+
+use std::collections::BTreeSet;
+
+use super::body::{Body, Field};
+use super::clusters::{
+    AUTO_CONFIG, EXTENSION_OPTIONS, GRPC_HEALTH_CHECK, HEALTH_CHECKS, HTTP_PROTOCOL_OPTIONS,
+    HTTP2_OPTIONS, OPTIONS, RAW_BUFFER, TRANSPORT_SOCKET, TYPED_CONFIG,
+};
+use super::formats::ENTRY_KEY;
+use super::reporter::Reporter;
+
+pub(super) const CIRCUIT_BREAKERS: &str = "envoy.config.cluster.v3.CircuitBreakers";
+
+const HTTP1_OPTIONS: Field = Field("http_protocol_options", 13);
+const SELECTION: Field = Field("protocol_selection", 26);
+const COMMON_OPTIONS: Field = Field("common_http_protocol_options", 29);
+const MAX_REQUESTS: Field = Field("max_requests_per_connection", 9);
+const TYPED_COMMON_OPTIONS: Field = Field("common_http_protocol_options", 1);
+const COMMON_MAX_REQUESTS: Field = Field("max_requests_per_connection", 6);
+const EXPLICIT_CONFIG: Field = Field("explicit_http_config", 3);
+const DOWNSTREAM_CONFIG: Field = Field("use_downstream_protocol_config", 4);
+/// These two have the same numbers in all three ways to choose the version.
+const HTTP2: Field = Field("http2_protocol_options", 2);
+const HTTP3: Field = Field("http3_protocol_options", 3);
+const PROTOCOLS_CACHE: Field = Field("alternate_protocols_cache_options", 4);
+const PER_HOST: Field = Field("per_host_thresholds", 2);
+const PRIORITY: Field = Field("priority", 1);
+const ONLY_PER_CLUSTER: [Field; 5] = [
+    Field("max_pending_requests", 3),
+    Field("max_requests", 4),
+    Field("max_retries", 5),
+    Field("max_connection_pools", 7),
+    Field("retry_budget", 8),
+];
+
+#[cfg(test)]
+pub(super) const FIELDS: &[(&str, &[Field])] = &[
+    (
+        "envoy.config.cluster.v3.Cluster",
+        &[HTTP1_OPTIONS, SELECTION, COMMON_OPTIONS, MAX_REQUESTS],
+    ),
+    (
+        HTTP_PROTOCOL_OPTIONS,
+        &[TYPED_COMMON_OPTIONS, EXPLICIT_CONFIG, DOWNSTREAM_CONFIG],
+    ),
+    (
+        "envoy.config.core.v3.HttpProtocolOptions",
+        &[COMMON_MAX_REQUESTS],
+    ),
+    (
+        "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.ExplicitHttpConfig",
+        &[HTTP2, HTTP3],
+    ),
+    (
+        "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.UseDownstreamHttpConfig",
+        &[HTTP2, HTTP3],
+    ),
+    (
+        "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.AutoHttpConfig",
+        &[HTTP3, PROTOCOLS_CACHE],
+    ),
+    (CIRCUIT_BREAKERS, &[PER_HOST]),
+    (
+        "envoy.config.cluster.v3.CircuitBreakers.Thresholds",
+        &[PRIORITY],
+    ),
+    (
+        "envoy.config.cluster.v3.CircuitBreakers.Thresholds",
+        &ONLY_PER_CLUSTER,
+    ),
+];
+
+/// Envoy also registers the HTTP options under this older name.
+const LEGACY_KEY: &str = "envoy.upstreams.http.http_protocol_options";
+const UPSTREAM_TLS: &str = "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
+
+/// The default of `protocol_selection`.
+const USE_CONFIGURED_PROTOCOL: u64 = 0;
+
+/// `createOptions` in Envoy's `upstream_impl.cc`: typed options replace the cluster's older fields.
+pub(super) fn http_options(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
+    let mut has_typed_options = false;
+    for entry in cluster.all(EXTENSION_OPTIONS) {
+        let key = entry.text(ENTRY_KEY);
+        let is_http_key = [HTTP_PROTOCOL_OPTIONS, LEGACY_KEY].contains(&key);
+        has_typed_options |= is_http_key;
+        let Some((HTTP_PROTOCOL_OPTIONS, options)) = entry.any(OPTIONS) else {
+            continue;
+        };
+        let path = || format!("{}[{key:.100?}]", EXTENSION_OPTIONS.0);
+        if key == HTTP_PROTOCOL_OPTIONS {
+            typed_options(cluster, options, &path, reporter);
+        } else if !is_http_key && !options.as_bytes().is_empty() {
+            let says = "must have the name of its type as the key, since Envoy finds these options by their key";
+            reporter.envoy(
+                path(),
+                says,
+                "use the key envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
+            );
+        }
+    }
+    if has_typed_options {
+        return;
+    }
+    if cluster.has(HTTP1_OPTIONS)
+        && cluster.has(HTTP2_OPTIONS)
+        && cluster.number(SELECTION) == USE_CONFIGURED_PROTOCOL
+    {
+        let remedy = "remove one of them, or set protocol_selection to USE_DOWNSTREAM_PROTOCOL";
+        reporter.envoy(HTTP2_OPTIONS.0, "excludes http_protocol_options", remedy);
+    }
+    request_limit(cluster, cluster.message(COMMON_OPTIONS), reporter);
+    if !cluster.has(HTTP2_OPTIONS) {
+        deny_grpc_checks(cluster, reporter);
+    }
+}
+
+fn typed_options(
+    cluster: Body<'_>,
+    options: Body<'_>,
+    path: &dyn Fn() -> String,
+    reporter: &mut Reporter<'_>,
+) {
+    request_limit(cluster, options.message(TYPED_COMMON_OPTIONS), reporter);
+    let negotiated = options.message(AUTO_CONFIG);
+    let chosen = options
+        .message(EXPLICIT_CONFIG)
+        .or_else(|| options.message(DOWNSTREAM_CONFIG));
+    if chosen.is_some_and(|versions| !versions.has(HTTP2)) {
+        deny_grpc_checks(cluster, reporter);
+    }
+    if negotiated.is_some_and(|versions| versions.has(HTTP3) && !versions.has(PROTOCOLS_CACHE)) {
+        reporter.envoy(
+            path(),
+            "has HTTP/3 in auto_config without alternate_protocols_cache_options",
+            "add these options, with a name",
+        );
+    }
+    let socket = cluster
+        .message(TRANSPORT_SOCKET)
+        .and_then(|socket| socket.any(TYPED_CONFIG));
+    // A wrapper or a third party's socket can carry QUIC.
+    let lacks_quic = socket.is_none_or(|(name, _)| [UPSTREAM_TLS, RAW_BUFFER].contains(&name));
+    if lacks_quic
+        && chosen
+            .or(negotiated)
+            .is_some_and(|versions| versions.has(HTTP3))
+    {
+        reporter.envoy(
+            TRANSPORT_SOCKET.0,
+            "must be a QuicUpstreamTransport, since the cluster uses HTTP/3",
+            "use that type, with the TLS settings in its upstream_tls_context",
+        );
+    }
+}
+
+fn request_limit(cluster: Body<'_>, common_options: Option<Body<'_>>, reporter: &mut Reporter<'_>) {
+    if cluster.has(MAX_REQUESTS)
+        && common_options.is_some_and(|options| options.has(COMMON_MAX_REQUESTS))
+    {
+        reporter.envoy(
+            MAX_REQUESTS.0,
+            "is also set in common_http_protocol_options",
+            "remove this deprecated field",
+        );
+    }
+}
+
+/// For a cluster without HTTP/2.
+fn deny_grpc_checks(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
+    for (at, check) in cluster.all(HEALTH_CHECKS).enumerate() {
+        if check.has(GRPC_HEALTH_CHECK) {
+            let path = format!("health_checks[{at}].grpc_health_check");
+            reporter.envoy(
+                path,
+                "needs HTTP/2",
+                "set the options for HTTP/2 of the cluster",
+            );
+        }
+    }
+}
+
+/// `ClusterInfoImpl::ResourceManagers::load` reads only the first thresholds of each priority.
+pub(super) fn circuit_breakers(breakers: Body<'_>, reporter: &mut Reporter<'_>) {
+    let mut priorities = BTreeSet::new();
+    for (at, thresholds) in breakers.all(PER_HOST).enumerate() {
+        if !priorities.insert(thresholds.number(PRIORITY)) {
+            continue;
+        }
+        for field in ONLY_PER_CLUSTER {
+            if thresholds.has(field) {
+                let path = format!("{}[{at}].{}", PER_HOST.0, field.0);
+                reporter.envoy(
+                    path,
+                    "is not supported per host",
+                    "move it to thresholds; only max_connections works per host",
+                );
+            }
+        }
+    }
+}
