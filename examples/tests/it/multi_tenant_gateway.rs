@@ -126,8 +126,9 @@ fn a_request_on_the_connection_of_another_host_gets_421() {
     let gateway = Gateway::start(&state);
     assert_eq!(gateway.call("PUT", "shop", &shop_with_clients(&[])).0, 202);
     let explain = |host: &str| {
-        let target =
-            format!("GET /api/v1/groups/edge/explain?url=https://{host}:10443/&sni=shop.example");
+        let target = format!(
+            "GET /api/v1/groups/edge/explain?url=https://shop.example:10443/&header=host:{host}"
+        );
         exchange(&gateway.admin, &target, &[], "")
     };
     // The configuration is served after its write to the disk.

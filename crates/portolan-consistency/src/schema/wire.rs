@@ -97,13 +97,18 @@ pub(super) fn normalized<'a>(plan: &Message, bytes: &'a [u8]) -> Result<Cow<'a, 
     merged(plan, bytes).map(Cow::Owned)
 }
 
-/// Merges the fields of a message as a decoder does, and drops fields that are not in the plan.
+/// Merges the fields of a message as a decoder does, and drops fields that are not in the plan. Numbers stay, because the checks of
+/// the structure read flags and enums that have no rule of their own.
 fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut found: Vec<Vec<Value<'_>>> = vec![Vec::new(); plan.fields.len()];
     let mut entries = BTreeMap::new();
+    let mut free_numbers = BTreeMap::new();
     for field in fields(bytes) {
         let (number, value) = field?;
         let Some(at) = plan.find(number, 0) else {
+            if matches!(value, Value::Varint(_)) {
+                free_numbers.insert(number, value);
+            }
             continue;
         };
         let field = &plan.fields[at];
@@ -150,6 +155,9 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
                 }
             }
         }
+    }
+    for (number, value) in free_numbers {
+        put(&mut out, number, value);
     }
     Ok(out)
 }

@@ -224,6 +224,24 @@ fn schema_findings_name_the_resource_and_the_field() {
 }
 
 #[test]
+fn a_merged_message_keeps_a_flag_without_a_rule() {
+    let both = "http_protocol_options {} http2_protocol_options {}";
+    for (selection, errors) in [
+        ("USE_DOWNSTREAM_PROTOCOL", 0),
+        ("USE_CONFIGURED_PROTOCOL", 1),
+    ] {
+        let body = resource(
+            &CLUSTER,
+            "web",
+            &format!("{both} protocol_selection: {selection}"),
+        )
+        .body();
+        let found = Validator::new().validate(CLUSTER.as_str(), &body.repeat(2));
+        assert_eq!(found.len(), errors, "{found:?}");
+    }
+}
+
+#[test]
 fn validating_a_valid_resource_does_not_allocate() {
     let text = r#"
         connect_timeout { seconds: 1 }
@@ -232,7 +250,8 @@ fn validating_a_valid_resource_does_not_allocate() {
         transport_socket { name: "tls" typed_config { [@ext.transport_sockets.tls.v3.UpstreamTlsContext] {
             common_tls_context { tls_certificate_sds_secret_configs { name: "s" sds_config @ADS } }
         } } }
-        typed_extension_protocol_options { key: "http" value { [@ext.upstreams.http.v3.HttpProtocolOptions] {
+        typed_extension_protocol_options { key: "envoy.extensions.upstreams.http.v3.HttpProtocolOptions"
+            value { [@ext.upstreams.http.v3.HttpProtocolOptions] {
             explicit_http_config { http2_protocol_options {} }
         } } }
     "#;

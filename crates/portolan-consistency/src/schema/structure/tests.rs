@@ -534,15 +534,15 @@ fn each_field_has_the_number_that_the_schema_has() {
     }
 }
 
-/// The walk merges a message whose fields are out of order, and only keeps fields of its plan. Without these, checks find
-/// fewer problems in such a message, or report an optional filter that Envoy skips.
-const DROPPED: [&str; 8] = [
+/// The walk merges a message whose fields are out of order, and only keeps the fields of its plan and numbers such as these.
+const FREE_NUMBERS: [&str; 9] = [
     "disabled",
     "enable_mptcp",
     "end",
     "start",
     "ipv4_compat",
     "is_optional",
+    "protocol_selection",
     "strip_matching_host_port",
     "xff_num_trusted_hops",
 ];
@@ -557,7 +557,7 @@ fn merged_messages_keep_the_fields_that_checks_read() {
         let plan = message_named(name).unwrap_or_else(|| panic!("{name} has no plan"));
         for Field(field, number) in fields {
             let is_kept = plan.find(number, 0).is_some();
-            assert_eq!(is_kept, !DROPPED.contains(&field), "{name}.{field}");
+            assert_eq!(is_kept, !FREE_NUMBERS.contains(&field), "{name}.{field}");
         }
     }
 }

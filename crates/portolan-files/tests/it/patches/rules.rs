@@ -210,7 +210,9 @@ fn an_any_with_a_well_known_type_has_its_message_under_value() {
 #[test]
 fn a_list_is_set_where_the_message_has_none() {
     let check = "{ timeout: 1s, interval: 5s, no_traffic_interval: 5s, unhealthy_threshold: 3, healthy_threshold: 2, tcp_health_check: {} }";
-    let after = cluster().with_yaml(&format!("health_checks: [{check}]"));
+    let after = cluster().with_yaml(&format!(
+        "health_checks: [{check}]\nignore_health_on_host_removal: true"
+    ));
     assert_eq!(
         after.unwrap(),
         cluster().with_health_check(build::tcp_health_check())
