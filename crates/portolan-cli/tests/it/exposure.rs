@@ -152,7 +152,9 @@ async fn an_invalid_folder_does_not_offer_the_secret_of_its_last_valid_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_a_node_that_is_refused_its_secrets() {
     fn translate((): &(), _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
-        out.add(&build::tls_certificate("site", "chain", "key"))?;
+        let site = portolan_harness::Identity::localhost();
+        let (chain, key) = (site.chain().to_owned(), site.key().to_owned());
+        out.add(&build::tls_certificate("site", chain, key))?;
         Ok(())
     }
     let remote = |_: &_| Peer::unknown().with_address(([192, 0, 2, 1], 4000).into());

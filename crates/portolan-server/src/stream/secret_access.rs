@@ -68,7 +68,9 @@ impl OpenStream {
         let Some(resource) = resources.find(|resource| is_confidential(resource)) else {
             return Ok(());
         };
-        let kind = cut(response.type_url.message_name(), MAX_NAME_LEN);
+        let message = response.type_url.message_name();
+        let kind = message.rsplit_once('.').map_or(message, |(_, kind)| kind);
+        let kind = cut(kind, MAX_NAME_LEN);
         let name = cut(resource.name(), MAX_NAME_LEN);
         let reason = format!(
             "{kind} {name:?} has a private key or another secret, and the client is neither local nor authenticated; {REMEDY}"

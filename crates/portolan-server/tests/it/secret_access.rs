@@ -298,7 +298,9 @@ async fn the_report_has_a_limited_number_of_nodes() {
     let xds = server(&source_with(&SECRET, &generic_secret()));
     let mut clients = Vec::new();
     for number in 0..1100 {
-        clients.push(subscriber(&xds, &number.to_string(), REMOTE, &SECRET).await);
+        let mut client = subscriber(&xds, &number.to_string(), REMOTE, &SECRET).await;
+        client.pass(Duration::from_millis(1)).await;
+        clients.push(client);
     }
     for client in clients {
         assert!(!is_served(client).await);

@@ -18,7 +18,7 @@ fn translate(
     out: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
     for name in clusters {
-        out.add(&build::eds_cluster(*name))?;
+        out.add(&build::strict_dns_cluster(*name, "localhost", 80))?;
     }
     Ok(())
 }

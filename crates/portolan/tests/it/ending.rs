@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use portolan::ControlPlaneBuilder;
+use portolan::consistency::Checks;
 use portolan::prelude::well_known::{CLUSTER, ROUTE, SECRET};
 use portolan::prelude::*;
 use portolan::steering::{ConfigId, DiskStore, Steering, Until};
@@ -61,8 +62,9 @@ fn sidecar(id: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(),
 type Plane = ControlPlane<Tables, String>;
 type Builder = ControlPlaneBuilder<Tables, NodeId>;
 
+/// The secrets are no real PEM, so the checks must not validate fields.
 fn tracked() -> Builder {
-    ControlPlane::builder(NodeId::default(), Tracked::new(sidecar))
+    ControlPlane::builder(NodeId::default(), Tracked::new(sidecar)).with_checks(Checks::strict())
 }
 
 /// Runs the same functions as a plain translator.
@@ -71,7 +73,7 @@ fn plain() -> Builder {
     let translate = move |model: &Tables, id: &String, out: &mut SnapshotBuilder| {
         inner.translate(model, id, out)
     };
-    ControlPlane::builder(NodeId::default(), translate)
+    ControlPlane::builder(NodeId::default(), translate).with_checks(Checks::strict())
 }
 
 fn steered() -> Builder {

@@ -9,7 +9,9 @@ use portolan_harness::Delta;
 use tokio::time::sleep;
 
 fn translate((): &(), _: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
-    out.add(&build::tls_certificate("site", "chain", "key"))?;
+    let site = portolan_harness::Identity::localhost();
+    let (chain, key) = (site.chain().to_owned(), site.key().to_owned());
+    out.add(&build::tls_certificate("site", chain, key))?;
     Ok(())
 }
 

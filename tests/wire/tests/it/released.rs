@@ -24,9 +24,10 @@ use tower::ServiceExt as _;
 type Model = Vec<&'static str>;
 
 fn translate(clusters: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(), ResourceError> {
-    clusters
-        .iter()
-        .try_for_each(|name| out.add(&build::eds_cluster(*name)).map(drop))
+    for name in clusters {
+        out.add(&build::strict_dns_cluster(*name, "localhost", 80))?;
+    }
+    Ok(())
 }
 
 struct Silent;

@@ -76,7 +76,7 @@ async fn a_wait_for_one_removal_lasts_until_its_ack_and_ignores_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_that_is_still_published_fails_the_wait_and_an_unknown_one_does_not() {
+async fn a_cluster_that_is_still_published_fails_the_wait_and_an_unknown_one_covers_all_removals() {
     let (plane, _client) = after_a_deletion().await;
     let report = wait(&plane, WaitScope::all().with_removal_of(["blog", "other"])).await;
     assert!(!report.is_accepted());
@@ -90,7 +90,8 @@ async fn a_cluster_that_is_still_published_fails_the_wait_and_an_unknown_one_doe
     );
 
     let report = wait(&plane, WaitScope::all().with_removal_of(["other"])).await;
-    assert!(report.is_accepted(), "{report}");
+    assert!(!report.is_accepted());
+    assert_eq!(delayed_clusters(&report), ["shop"]);
 }
 
 #[cfg(feature = "metrics")]

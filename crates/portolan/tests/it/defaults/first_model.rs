@@ -76,9 +76,9 @@ async fn a_sotw_proxy_is_held_only_if_its_version_is_that_of_a_set_with_resource
             .version_info(&LISTENER);
 
         let plane = restarted(vec![cluster("web")]).await;
-        let client = Sotw::open(plane.xds().ads(), "edge", &[CLUSTER])
-            .await
-            .unwrap();
+        let node = build::node("edge", "edge");
+        let client = Sotw::open_as(plane.xds().ads(), node, &[CLUSTER]).await;
+        let client = client.unwrap().reading_ahead();
         let request = DiscoveryRequest {
             type_url: LISTENER.to_string(),
             version_info: version.to_string(),
@@ -111,7 +111,9 @@ async fn the_denial_ends_with_the_last_held_proxy() {
         held.push(client);
     }
     while !held.is_empty() {
-        sleep(QUIET).await;
+        for client in &mut held {
+            assert_eq!(responses(client).await, 0);
+        }
         assert_eq!(problems(&plane).len(), 1);
         held.pop();
     }

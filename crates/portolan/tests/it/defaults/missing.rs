@@ -115,7 +115,7 @@ async fn a_declared_cluster_counts_as_working() {
         None
     );
     assert!(
-        denial_by(&declared(), model("local"), model("lcoal"))
+        denial_by(&declared(), model("local"), model("locals"))
             .await
             .is_some()
     );

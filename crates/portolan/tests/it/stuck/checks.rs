@@ -7,15 +7,16 @@ use bytes::Bytes;
 use portolan::consistency::{Checks, FindingKind};
 use portolan::core::well_known::CLUSTER;
 use portolan::core::{Facts, ReadyWhen, Reference, References, TypeUrl};
+use portolan::resources::build;
 use portolan::translator::{Outcome, PublishError};
 use serde_json::json;
 use tokio::task::yield_now;
 use tokio::time::advance;
 
-use super::bed::{Fault, Model, builder, clusters, denied, edge, get, start};
+use super::bed::{Fault, Model, builder, clusters, denied, edge, get, host, start};
 
 #[tokio::test(start_paused = true)]
-async fn by_default_findings_are_on_the_page_of_the_group_and_deny_nothing() {
+async fn the_warnings_of_a_first_snapshot_are_on_the_page_of_the_group() {
     let plane = start(builder(), Model::services(1, 1000).with_missing_routes()).await;
     let routes = plane.admin().routes();
     let findings = async || get(&routes, "/api/v1/groups/edge").await["findings"]["listed"].clone();
@@ -123,7 +124,8 @@ async fn a_validation_compares_with_the_published_snapshot_and_changes_nothing()
         .await
         .unwrap_err();
     assert!(error.to_string().contains("mass deletion"), "{error}");
-    let warned = Model::services(13, 2000).with_missing_routes();
+    let new_host = host("new", "not-published");
+    let warned = Model::services(13, 2000).with(&build::route_configuration("new", [new_host]));
     let reports = plane.validate(warned, [edge()]).await.unwrap();
     let findings = reports.get(&edge()).unwrap().findings.as_ref().unwrap();
     assert_eq!(findings.count(FindingKind::Missing), 1);

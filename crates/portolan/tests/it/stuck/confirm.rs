@@ -136,11 +136,12 @@ fn after_a_restart_with_the_store_endpoints_pass_and_a_confirmation_publishes_th
         let disk = DiskStore::open(directory.path().join("state.db")).unwrap();
         builder().with_steering(Steering::builder().with_disk(disk))
     };
+    let root = portolan_harness::Authority::default().pem();
     let model = |services, port| {
         let cluster = build::eds_cluster("s0").with_tls(&build::upstream_tls("s0", "ca"));
         Model::services(services, port)
             .with(&cluster)
-            .with(&build::trusted_ca("ca", "pem"))
+            .with(&build::trusted_ca("ca", root.clone()))
     };
     let process = || {
         tokio::runtime::Builder::new_current_thread()

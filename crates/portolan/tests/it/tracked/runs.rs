@@ -151,7 +151,11 @@ async fn an_edit_during_the_first_run_of_a_function_is_not_lost_and_other_groups
                 // Returns when the sender is dropped.
                 let _ = released.lock().unwrap().recv();
             }
-            out.add(&build::eds_cluster(port.to_string()))?;
+            out.add(&build::strict_dns_cluster(
+                port.to_string(),
+                "localhost",
+                80,
+            ))?;
             Ok(())
         },
     );

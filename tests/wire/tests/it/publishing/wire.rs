@@ -18,7 +18,7 @@ fn clusters(
     out: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
     for name in names {
-        out.add(&build::eds_cluster(name))?;
+        out.add(&build::strict_dns_cluster(name, "localhost", 80))?;
     }
     Ok(())
 }
