@@ -105,7 +105,12 @@ def our_errors(args: argparse.Namespace, directory: pathlib.Path) -> dict[int, l
 
 
 def is_deliberate(error: str) -> bool:
-    """Envoy starts with a missing cluster, and fails requests. It drops one of two equal names, and an unknown enum value."""
+    """Envoy starts with a missing cluster, and fails requests. It drops one of two equal names, and an unknown enum value.
+
+    It also starts with a JWT rule that matches nothing, or with client certificates that it cannot verify, and admits everyone.
+    """
+    if error.startswith("no-effect:"):
+        return "its paths are open" in error or "without a trusted CA" in error
     return error.startswith(("missing:", "duplicate:")) or (error.startswith("unreadable:") and "unknown value" in error)
 
 

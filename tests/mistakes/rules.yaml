@@ -306,6 +306,11 @@
     health_checks:
     - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1,
         grpc_health_check: { initial_metadata: [{ header: { key: a, value: 100% } }] } }
+"needs a name, since the cluster has several":
+  cluster:
+    health_checks:
+    - { name: a, timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, tcp_health_check: {} }
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, tcp_health_check: {} }
 "needs a method with a request body":
   cluster:
     http2_protocol_options: {}
@@ -360,6 +365,13 @@
         "@type": EXT.upstreams.http.v3.HttpProtocolOptions
         explicit_http_config: { http3_protocol_options: {} }
   client_tls: {}
+"must be envoy.transport_sockets.quic":
+  cluster:
+    transport_socket: { name: a, typed_config: { "@type": EXT.transport_sockets.quic.v3.QuicUpstreamTransport, upstream_tls_context: { sni: a } } }
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": EXT.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http3_protocol_options: {} }
 "without alternate_protocols_cache_options":
   cluster:
     typed_extension_protocol_options:

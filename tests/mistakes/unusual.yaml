@@ -190,7 +190,9 @@ a request limit in older options that typed ones replace:
         explicit_http_config: { http_protocol_options: {} }
 HTTP/3 to the endpoints:
   cluster:
-    transport_socket: { name: a, typed_config: { "@type": EXT.transport_sockets.quic.v3.QuicUpstreamTransport, upstream_tls_context: {} } }
+    transport_socket:
+      name: envoy.transport_sockets.quic
+      typed_config: { "@type": EXT.transport_sockets.quic.v3.QuicUpstreamTransport, upstream_tls_context: { sni: a } }
     typed_extension_protocol_options:
       envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
         "@type": EXT.upstreams.http.v3.HttpProtocolOptions
@@ -207,6 +209,7 @@ users with comments and empty lines:
     "@type": EXT.filters.http.basic_auth.v3.BasicAuth
     users: { inline_string: "# staff\r\nann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=\n\n ann:{SHA}c2VjcmV0c2VjcmV0c2VjcmV0MTI=\n" }
 a route without users:
+  filter: { "@type": EXT.filters.http.basic_auth.v3.BasicAuth, users: { inline_string: "#" } }
   per_route:
     "@type": EXT.filters.http.basic_auth.v3.BasicAuthPerRoute
     users: { inline_string: "" }
@@ -218,3 +221,8 @@ h3 among other protocols:
   quic_tls:
     alpn_protocols: ["h2,h3"]
     tls_certificates: [{ certificate_chain: { inline_string: EC_CERTIFICATE }, private_key: { inline_string: EC_KEY } }]
+two health checks with names:
+  cluster:
+    health_checks:
+    - { name: a, timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, tcp_health_check: {} }
+    - { name: b, timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, tcp_health_check: {} }

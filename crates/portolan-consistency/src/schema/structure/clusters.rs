@@ -4,7 +4,7 @@ use super::extension_kinds::{Kind, kind_of};
 use super::formats::ENTRY_KEY;
 use super::reporter::Reporter;
 use super::unused::may_be_unused;
-use super::{routes, upstreams};
+use super::{health_checks, routes, upstreams};
 
 pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
 pub(super) const CLUSTER_TYPE: Field = Field("cluster_type", 38);
@@ -101,6 +101,7 @@ pub(super) fn cluster(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     policy(cluster, reporter);
     if reporter.is_for_envoy {
         protocols(cluster, reporter);
+        health_checks::names(cluster, reporter);
     }
 }
 

@@ -1,6 +1,7 @@
-//! The headers and payloads of a cluster's health checks.
+//! The names, headers and payloads of a cluster's health checks.
 
 use super::body::{Body, Field};
+use super::clusters::HEALTH_CHECKS;
 use super::reporter::Reporter;
 use super::routes::fixed_headers;
 
@@ -28,6 +29,26 @@ pub(super) const FIELDS: &[(&str, &[Field])] = &[
 /// POST, PUT, OPTIONS and PATCH in `RequestMethod`.
 const METHODS_WITH_BODY: [u64; 4] = [3, 4, 7, 9];
 const DEFAULT_BUFFER_SIZE: u64 = 1024;
+
+/// Envoy 1.40 has this field of a health check, and the generated schema does not.
+const NAME: Field = Field("name", 27);
+
+/// Envoy 1.40 tells several checks apart by their names. An older one rejects them anyway.
+pub(super) fn names(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
+    if cluster.all(HEALTH_CHECKS).nth(1).is_none() {
+        return;
+    }
+    for (at, check) in cluster.all(HEALTH_CHECKS).enumerate() {
+        if check.text(NAME).is_empty() {
+            let says = "needs a name, since the cluster has several health checks";
+            reporter.envoy(
+                format!("health_checks[{at}]"),
+                says,
+                "keep one check; only Envoy 1.40 and later accept several with names",
+            );
+        }
+    }
+}
 
 /// The constructor of `HttpHealthCheckerImpl`.
 pub(super) fn http(check: Body<'_>, reporter: &mut Reporter<'_>) {

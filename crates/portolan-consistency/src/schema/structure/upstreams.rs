@@ -24,6 +24,7 @@ const DOWNSTREAM_CONFIG: Field = Field("use_downstream_protocol_config", 4);
 const HTTP2: Field = Field("http2_protocol_options", 2);
 const HTTP3: Field = Field("http3_protocol_options", 3);
 const PROTOCOLS_CACHE: Field = Field("alternate_protocols_cache_options", 4);
+const SOCKET_NAME: Field = Field("name", 1);
 const PER_HOST: Field = Field("per_host_thresholds", 2);
 const PRIORITY: Field = Field("priority", 1);
 const ONLY_PER_CLUSTER: [Field; 5] = [
@@ -60,6 +61,7 @@ pub(super) const FIELDS: &[(&str, &[Field])] = &[
         "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.AutoHttpConfig",
         &[HTTP3, PROTOCOLS_CACHE],
     ),
+    ("envoy.config.core.v3.TransportSocket", &[SOCKET_NAME]),
     (CIRCUIT_BREAKERS, &[PER_HOST]),
     (
         "envoy.config.cluster.v3.CircuitBreakers.Thresholds",
@@ -74,6 +76,8 @@ pub(super) const FIELDS: &[(&str, &[Field])] = &[
 /// Envoy also registers the HTTP options under this older name.
 const LEGACY_KEY: &str = "envoy.upstreams.http.http_protocol_options";
 const UPSTREAM_TLS: &str = "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
+const UPSTREAM_QUIC: &str = "envoy.extensions.transport_sockets.quic.v3.QuicUpstreamTransport";
+const QUIC_NAME: &str = "envoy.transport_sockets.quic";
 
 /// The default of `protocol_selection`.
 const USE_CONFIGURED_PROTOCOL: u64 = 0;
@@ -137,21 +141,30 @@ fn typed_options(
             "add these options, with a name",
         );
     }
-    let socket = cluster
-        .message(TRANSPORT_SOCKET)
-        .and_then(|socket| socket.any(TYPED_CONFIG));
-    // A wrapper or a third party's socket can carry QUIC.
-    let lacks_quic = socket.is_none_or(|(name, _)| [UPSTREAM_TLS, RAW_BUFFER].contains(&name));
-    if lacks_quic
-        && chosen
-            .or(negotiated)
-            .is_some_and(|versions| versions.has(HTTP3))
+    if chosen
+        .or(negotiated)
+        .is_some_and(|versions| versions.has(HTTP3))
     {
-        reporter.envoy(
+        quic_socket(
+            cluster.message(TRANSPORT_SOCKET).unwrap_or(Body::EMPTY),
+            reporter,
+        );
+    }
+}
+
+/// `validateTransportSocketSupportsQuic` compares the socket's name. A wrapper or a third party's socket can carry QUIC too.
+fn quic_socket(socket: Body<'_>, reporter: &mut Reporter<'_>) {
+    match socket.any(TYPED_CONFIG) {
+        None | Some((UPSTREAM_TLS | RAW_BUFFER, _)) => reporter.envoy(
             TRANSPORT_SOCKET.0,
             "must be a QuicUpstreamTransport, since the cluster uses HTTP/3",
             "use that type, with the TLS settings in its upstream_tls_context",
-        );
+        ),
+        Some((UPSTREAM_QUIC, _)) if socket.text(SOCKET_NAME) != QUIC_NAME => {
+            let says = format!("must be {QUIC_NAME}, since the cluster uses HTTP/3");
+            reporter.envoy("transport_socket.name", says, "rename the socket");
+        }
+        Some(_) => {}
     }
 }
 
