@@ -182,9 +182,11 @@ impl Reader {
         let first = problems
             .first()
             .and_then(|first| first.place().line_and_column());
-        if let Some((at, reason)) = pasted_mark(&text, first.map(|(line, _)| line)) {
-            problems.truncate(MAX_PROBLEMS - 1);
-            problems.insert(0, Problem::new(Place::new(&file.into(), at), reason));
+        if let Some((at, reason)) = pasted_mark(&text, first) {
+            let cause = Problem::new(Place::new(&file.into(), at), reason);
+            problems.retain(|problem| problem.place() != cause.place());
+            problems.insert(0, cause);
+            problems.truncate(MAX_PROBLEMS);
         }
         Err(ReadError::Invalid(problems))
     }
