@@ -10,7 +10,7 @@ import { canResend } from "./nack_origin.js";
 import { isShortened, splitNack } from "./nack_text.js";
 import { endpoints, isDenial, remedy } from "./problems.js";
 import { quarantined, steps } from "./steering.js";
-import { ago, breakable, capitalize, count, number, plainCancellation, since } from "./text.js";
+import { ago, breakable, count, number, plainCancellation, since } from "./text.js";
 
 /** @import { Entry, History } from "./history.js" */
 /** @import { NackOrigin } from "./nack_origin.js" */
