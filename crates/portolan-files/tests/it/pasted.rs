@@ -48,8 +48,8 @@ fn an_error_names_a_non_breaking_space_or_a_fence_as_its_cause() {
 fn these_marks_are_not_blamed_in_a_comment_or_a_value() {
     let text = format!("# note:\u{a0}a\n{YAML}  alt_stat_name: |\n    ```\n    a\u{a0}b\n");
     assert!(Reader::new().read("f.yaml", text.as_bytes()).is_ok());
-    let error = error("f.yaml", format!("{text}  nam: a\n").as_bytes());
-    assert!(error.contains("has no field \"nam\""), "{error}");
+    let error = error("f.yaml", format!("{text}  title: a\n").as_bytes());
+    assert!(error.contains("has no field \"title\""), "{error}");
 }
 
 #[test]

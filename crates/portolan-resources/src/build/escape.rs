@@ -118,8 +118,8 @@ mod tests {
     #[test]
     fn a_path_is_percent_encoded_once() {
         for (text, path, location) in [
-            ("/café menu", "/caf%C3%A9%20menu", "/caf%C3%A9%20menu"),
-            ("/caf%C3%a9", "/caf%C3%a9", "/caf%C3%a9"),
+            ("/menü card", "/men%C3%BC%20card", "/men%C3%BC%20card"),
+            ("/men%C3%bc", "/men%C3%bc", "/men%C3%bc"),
             ("/100%/%4", "/100%25/%254", "/100%25/%254"),
             ("/a?b=c#d", "/a%3Fb=c%23d", "/a?b=c#d"),
             ("/\\a\r\n", "/%5Ca%0D%0A", "/%5Ca%0D%0A"),

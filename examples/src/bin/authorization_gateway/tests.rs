@@ -147,7 +147,7 @@ async fn invalid_utf_8_at_any_depth_loses_no_entry_of_its_batch() -> Result<(), 
         );
         field(1, &[metadata, field(3, &field(5, text))].concat())
     };
-    let batch = field(2, &[entry(b"/caf\xe9"), entry(b"/next")].concat());
+    let batch = field(2, &[entry(b"/men\xfc"), entry(b"/next")].concat());
     let frame = [&[0, 0, 0, 0, u8::try_from(batch.len())?], &batch[..]].concat();
 
     let (sender, mut lines) = mpsc::channel(2);
@@ -160,7 +160,7 @@ async fn invalid_utf_8_at_any_depth_loses_no_entry_of_its_batch() -> Result<(), 
     service
         .call(call.body(axum::body::Body::from(frame))?)
         .await?;
-    assert_eq!(lines.try_recv()?, "0 \"/caf\u{fffd}\"");
+    assert_eq!(lines.try_recv()?, "0 \"/men\u{fffd}\"");
     assert_eq!(lines.try_recv()?, r#"0 "/next""#);
     Ok(())
 }
