@@ -2,13 +2,15 @@
 //!
 //! A denial also stops the group's revocations and deletions, so a missing resource denies only the change that makes things worse.
 //! A missing cluster may be in the bootstrap, and Envoy fails only the requests for it. So it denies only if it replaces a working one.
-//! For any other missing resource, Envoy delays the whole listener or cluster that needs it.
+//! For any other missing resource, Envoy delays the whole listener or cluster that needs it. For the missing cluster of an inline
+//! route, it rejects the whole listener.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Lookup, Name, Snapshot, TypeUrl};
 use portolan_references::pieces::Pieces;
+use portolan_references::validated_clusters;
 
 use crate::finding::FindingKey;
 use crate::links::identified_by;
@@ -24,6 +26,7 @@ pub(crate) fn denials(
 ) -> Vec<Finding> {
     let mut denials = Vec::new();
     let mut missing_clusters = BTreeMap::<_, MissingClusters<'_>>::new();
+    let mut validated = ValidatedClusters::default();
     for finding in store.missing_resources() {
         let Some(target) = finding.target() else {
             continue;
@@ -36,7 +39,16 @@ pub(crate) fn denials(
             if !is_known_gap(published, target, &name, checks) {
                 denials.push(denying(finding));
             }
-        } else if is_changed(finding, published, next) {
+            continue;
+        }
+        let is_edited = is_changed(finding, published, next);
+        let is_deleted = !is_absent(published, &CLUSTER, &name);
+        if (is_edited || is_deleted)
+            && validated.contains(next, finding, &name)
+            && !is_known_gap(published, &CLUSTER, &name, checks)
+        {
+            denials.push(denying(finding));
+        } else if is_edited {
             let of_type = missing_clusters.entry(finding.type_url()).or_default();
             of_type.insert((finding.name().clone(), name), finding);
         }
@@ -71,6 +83,21 @@ pub(crate) fn denials(
 
 /// The findings in the resources of one type, by the names of the resource and of the cluster.
 type MissingClusters<'a> = BTreeMap<(Name, Name), &'a Finding>;
+
+/// The clusters without which Envoy rejects each resource. A resource is read once, however many of them are missing.
+#[derive(Default)]
+struct ValidatedClusters<'a>(BTreeMap<(&'a TypeUrl, &'a Name), BTreeSet<Name>>);
+
+impl<'a> ValidatedClusters<'a> {
+    fn contains(&mut self, snapshot: &Snapshot, finding: &'a Finding, cluster: &Name) -> bool {
+        let (type_url, name) = (finding.type_url(), finding.name());
+        let clusters = self.0.entry((type_url, name)).or_insert_with(|| {
+            let resource = snapshot.set(type_url).and_then(|set| set.get(name));
+            resource.map(validated_clusters).unwrap_or_default()
+        });
+        clusters.contains(cluster)
+    }
+}
 
 fn denying(finding: &Finding) -> Finding {
     Finding {

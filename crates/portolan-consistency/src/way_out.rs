@@ -1,6 +1,6 @@
 //! The line of code that lets a program publish a denied snapshot.
 
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
 
 use crate::finding::last_field;
 use crate::{Finding, FindingKind, Report};
@@ -21,6 +21,12 @@ impl Report {
         if !self.is_by_default_checks {
             return None;
         }
+        if kind == FindingKind::Missing && finding.target() == Some(&ENDPOINT) {
+            return Some(format!(
+                "if the cluster has no endpoints yet, add `build::assignment({:?}, [])`",
+                finding.value()
+            ));
+        }
         let field = last_field(finding.path());
         let is_about_value = matches!(kind, FindingKind::Schema | FindingKind::Structure);
         let exception = if is_about_value && !field.is_empty() {
@@ -29,7 +35,7 @@ impl Report {
             format!("with_policy(FindingKind::{kind:?}, Policy::Warn)")
         };
         Some(format!(
-            "to publish it anyway, call `with_checks(Checks::default().{exception})`"
+            "if your clients accept it, call `with_checks(Checks::default().{exception})`"
         ))
     }
 }

@@ -1,7 +1,8 @@
 //! Finds the fields in which a missing cluster replaces a working one, as after a typo.
 //!
-//! A piece has such a field if it names a missing cluster more often than before, and a working cluster less often. Counting the
-//! fields also finds a typo in one of two routes to the same cluster. A new route to a missing cluster replaces nothing.
+//! A piece has such a field in two cases. A route with the same match, or a TCP proxy, sent its requests to a working cluster, and now
+//! sends at least some to a missing one. Or the piece names a missing cluster more often than before, and a working cluster less often,
+//! which also covers an edited match and the clusters of filters. A new route to a missing cluster replaces nothing.
 //!
 //! A host or chain is often named after its cluster, so one typo changes both names. An added piece is therefore compared with the
 //! removed pieces whose requests it takes over.
@@ -14,6 +15,7 @@ use portolan_core::well_known::{CLUSTER, LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, TypeUrl};
 
 use super::{Claim, NEW, OLD, Piece, PieceChange, Pieces};
+use crate::cluster_fields::ClusterField;
 use crate::{schema, walk};
 
 /// A field of the new snapshot that names a missing cluster instead of a working one.
@@ -28,8 +30,8 @@ pub struct Replacement {
     pub cluster: Name,
 }
 
-/// The paths of the fields that name each cluster.
-type Fields = BTreeMap<Name, Vec<String>>;
+/// The fields that name each cluster.
+type Fields = BTreeMap<Name, Vec<ClusterField>>;
 
 impl Pieces<'_> {
     /// The replacements in the resources of one type, at most one for each piece and missing cluster. `is_missing` judges a cluster
@@ -55,17 +57,26 @@ impl Pieces<'_> {
                 _ => self.cluster_fields(OLD, [piece]),
             };
             let count = |fields: &Fields, cluster: &Name| fields.get(cluster).map_or(0, Vec::len);
-            let loses_working_cluster = old
-                .iter()
-                .any(|(cluster, paths)| count(&new, cluster) < paths.len() && has_worked(cluster));
-            if !loses_working_cluster {
-                continue;
+            let mut loses_working_cluster = false;
+            let mut served_requests = BTreeSet::new();
+            for (cluster, fields) in old.iter().filter(|(cluster, _)| has_worked(cluster)) {
+                loses_working_cluster |= count(&new, cluster) < fields.len();
+                served_requests.extend(requests_of(fields));
             }
-            for (cluster, paths) in &new {
-                if is_missing(cluster) && paths.len() > count(&old, cluster) {
+            for (cluster, fields) in new.iter().filter(|(cluster, _)| is_missing(cluster)) {
+                let former_requests = old.get(cluster).map(|fields| requests_of(fields));
+                let former_requests = former_requests.unwrap_or_default();
+                let takes_requests = |field: &&ClusterField| {
+                    field.requests.as_deref().is_some_and(|requests| {
+                        served_requests.contains(requests) && !former_requests.contains(requests)
+                    })
+                };
+                let takes_place = loses_working_cluster && fields.len() > count(&old, cluster);
+                let first = fields.first().filter(|_| takes_place);
+                if let Some(field) = fields.iter().find(takes_requests).or(first) {
                     replacements.push(Replacement {
                         resource: piece.name.clone(),
-                        path: self.path_in_resource(piece, &paths[0]),
+                        path: self.path_in_resource(piece, &field.path),
                         cluster: cluster.clone(),
                     });
                 }
@@ -133,23 +144,28 @@ impl Pieces<'_> {
                 None => Vec::from_iter(versions[side].rest.clone()),
             };
             for body in bodies {
-                for (cluster, path) in self.needed_clusters(&piece.type_url, &body) {
-                    fields.entry(cluster).or_default().push(path);
+                for field in self.fields_in(&piece.type_url, &body) {
+                    fields.entry(field.cluster.clone()).or_default().push(field);
                 }
             }
         }
         fields
     }
 
-    fn needed_clusters(&self, url: &TypeUrl, body: &Bytes) -> Vec<(Name, String)> {
+    fn fields_in(&self, url: &TypeUrl, body: &Bytes) -> Vec<ClusterField> {
         if let Some(message) = schema::of_type(url) {
-            return walk::needed_clusters(url, message, body).unwrap_or_default();
+            return walk::cluster_fields(url, message, body).unwrap_or_default();
         }
         // Only the user's reader knows this type, and it lists each cluster once.
         let mut clusters = Vec::new();
         for reference in self.references.facts(url, body).references() {
             if *reference.target() == CLUSTER && reference.is_needed() {
-                clusters.push((reference.name().clone(), reference.path().to_owned()));
+                clusters.push(ClusterField {
+                    cluster: reference.name().clone(),
+                    path: reference.path().to_owned(),
+                    requests: None,
+                    is_validated: false,
+                });
             }
         }
         clusters
@@ -164,6 +180,11 @@ impl Pieces<'_> {
             None => path.to_owned(),
         }
     }
+}
+
+fn requests_of(fields: &[ClusterField]) -> BTreeSet<&[u8]> {
+    let requests = fields.iter().filter_map(|field| field.requests.as_deref());
+    requests.collect()
 }
 
 fn has_claims(piece: &Piece) -> bool {

@@ -184,7 +184,7 @@ static TRACING_PROVIDER: Message = Message {
     discovers: None,
 };
 
-pub(super) static TCP_PROXY: Message = Message {
+pub(crate) static TCP_PROXY: Message = Message {
     name: "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
     fields: &[
         needs_cluster("cluster", 2),

@@ -6,6 +6,7 @@ use portolan::LinearCache;
 use portolan::consistency::schema::RegexLimit;
 use portolan::consistency::{Checks, FindingKind, Policy};
 use portolan::types::envoy::config::route::v3::VirtualHost;
+use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
 
 use super::*;
 
@@ -85,6 +86,75 @@ async fn a_missing_cluster_that_replaces_a_working_one_is_denied_wherever_it_is(
         let error = denial(old, new).await.unwrap_or_default();
         assert!(error.contains("\"wbe\""), "case {at}: {error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_cluster_that_takes_requests_from_a_working_one_is_denied() {
+    let route = build::prefix_route;
+    let split = |weight| build::weighted_route("/", [("web", 1), ("wbe", weight)]);
+    let model = |routes: Vec<_>| gateway([build::virtual_host("shop", ["*"], routes)]);
+    let old = || model(vec![route("/", "web")]);
+    let cases = [
+        (old(), vec![route("/new", "web"), route("/", "wbe")]),
+        (old(), vec![route("/", "wbe"), route("/", "web")]),
+        (old(), vec![split(99)]),
+        (model(vec![split(0)]), vec![split(1)]),
+    ];
+    for (at, (old, new)) in cases.into_iter().enumerate() {
+        let error = denial(old, model(new)).await.unwrap_or_default();
+        assert!(error.contains("\"wbe\""), "case {at}: {error}");
+    }
+    assert_eq!(denial(old(), model(vec![split(0)])).await, None);
+    let [low, high] = [1, 2].map(|weight| model(vec![split(weight)]));
+    assert_eq!(denial(low, high).await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_cluster_for_which_envoy_rejects_the_resource_is_denied() {
+    for (is_inline, validates, is_denied) in [
+        (true, None, true),
+        (true, Some(false), false),
+        (false, None, false),
+        (false, Some(true), true),
+    ] {
+        let model = |hosts: &[&str], clusters: &[&str]| {
+            let hosts = hosts.iter().map(|name| host(name, &[name]));
+            let mut routes = build::route_configuration("routes", hosts);
+            routes.validate_clusters = validates;
+            let mut manager = build::http_connection_manager("routes");
+            let mut model = Vec::from_iter(clusters.iter().map(|name| cluster(name)));
+            if is_inline {
+                manager.route_specifier = Some(RouteSpecifier::RouteConfig(routes));
+            } else {
+                model.push(routes.to_resource());
+            }
+            with(
+                model,
+                &build::listener("http", ADDRESS, [build::http_filter_chain(&manager)]),
+            )
+        };
+        let both = ["web", "api"];
+        let dangling = || model(&both, &["web"]);
+        let case = format!("inline: {is_inline}, validate_clusters: {validates:?}");
+        for old in [model(&both, &both), model(&["web"], &["web"])] {
+            assert_eq!(denial(old, dangling()).await.is_some(), is_denied, "{case}");
+        }
+        // The first snapshot may use a cluster of the bootstrap.
+        let edited = model(&["api", "web"], &["web"]);
+        assert_eq!(denial(dangling(), edited).await, None, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_way_out_of_a_missing_assignment_is_an_empty_one() {
+    let idle = || with(proxy("web"), &build::eds_cluster("idle"));
+    let error = denial(proxy("web"), idle()).await.unwrap();
+    assert!(
+        error.contains(r#"`build::assignment("idle", [])`"#),
+        "{error}"
+    );
+    let complete = with(idle(), &build::assignment("idle", []));
+    assert_eq!(denial(proxy("web"), complete).await, None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,6 +244,8 @@ async fn another_missing_resource_is_denied_only_by_the_change_that_introduces_i
     assert_eq!(denial(dangling("web"), dangling("api")).await, None);
     assert!(denial(complete, dangling("web")).await.is_some());
 
+    let other_port = ([127, 0, 0, 1], 81).into();
+    let dangling = |name| with(model(name), &build::http_listener("b", other_port, "b"));
     let error = denial(model("web"), dangling("web")).await.unwrap();
     let way_out = "Checks::default().with_policy(FindingKind::Missing, Policy::Warn)";
     assert!(error.contains(way_out), "{error}");
