@@ -3,12 +3,18 @@
 //! A client is anonymous if it may be on another machine, has neither a certificate nor an identity, and the server has no admission
 //! check. The check reads each response before it is sent, so it covers all services and variants, and keys in listeners and clusters.
 //!
+//! A delta client that resumes with its secrets needs no response with them. It is refused too, so that the problem shows when the
+//! server is deployed, and not at the next rotation of a certificate.
+//!
 //! The stream ends instead of omitting the resource. In SotW, an omitted listener or cluster would be deleted.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
-use portolan_core::StreamError;
-use portolan_core::internal::is_confidential;
+use bytes::Bytes;
+use portolan_core::internal::{ReportedVersions, is_confidential};
+use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
+use portolan_core::{Resource, Snapshot, StreamError, TypeUrl};
 use portolan_engine::Response;
 use tokio::time::timeout;
 
@@ -24,6 +30,8 @@ const CLOSE_DELAY: Duration = Duration::from_secs(5);
 
 /// The status message is cut at its end, which has the remedy.
 const MAX_NAME_LEN: usize = 64;
+
+const TYPES_WITH_SECRETS: [TypeUrl; 3] = [SECRET, LISTENER, CLUSTER];
 
 const REMEDY: &str = "require client certificates or set an `Admission`; on a trusted network, call `with_admission(AdmitAll)`, or pass --trust-clients to `portolan serve`";
 
@@ -51,6 +59,48 @@ impl SecretAccess {
     }
 }
 
+/// Finds a secret among the resources with which an anonymous delta client resumes.
+#[derive(Debug, Default)]
+pub(super) struct ResumedSecrets {
+    /// For each of [`TYPES_WITH_SECRETS`], the reported names that were not yet looked up.
+    names: [RefCell<Vec<Bytes>>; 3],
+    found: RefCell<Option<Resource>>,
+}
+
+impl ResumedSecrets {
+    pub(super) fn of(stream: &OpenStream) -> Option<Box<Self>> {
+        (stream.secret_access == SecretAccess::Anonymous).then(Box::default)
+    }
+
+    pub(super) fn note_request(&self, type_url: &str, versions: ReportedVersions<'_>) {
+        let ReportedVersions::OfResources(versions @ [_, ..]) = versions else {
+            return;
+        };
+        for (url, names) in TYPES_WITH_SECRETS.iter().zip(&self.names) {
+            if url.as_str() == type_url {
+                names.replace(versions.iter().map(|(name, _)| name.clone()).collect());
+            }
+        }
+    }
+
+    pub(super) fn look_up(&self, snapshot: &Snapshot) {
+        for (url, names) in TYPES_WITH_SECRETS.iter().zip(&self.names) {
+            for name in names.take() {
+                if let Ok(name) = str::from_utf8(&name)
+                    && let Some(resource) = snapshot.lookup(url, name).present()
+                    && is_confidential(resource)
+                {
+                    self.found.replace(Some(resource.clone()));
+                }
+            }
+        }
+    }
+
+    pub(super) fn take_found(&self) -> Option<Resource> {
+        self.found.take()
+    }
+}
+
 impl OpenStream {
     /// Ends the report of an earlier refusal, if the node now has access.
     pub(super) fn note_admitted(&self) {
@@ -65,10 +115,15 @@ impl OpenStream {
             return Ok(());
         }
         let mut resources = response.resources.iter();
-        let Some(resource) = resources.find(|resource| is_confidential(resource)) else {
-            return Ok(());
-        };
-        let message = response.type_url.message_name();
+        match resources.find(|resource| is_confidential(resource)) {
+            Some(resource) => Err(self.refuse_secret(resource)),
+            None => Ok(()),
+        }
+    }
+
+    /// Records the refusal, and returns the reason for the end of the stream.
+    pub(super) fn refuse_secret(&mut self, resource: &Resource) -> CloseReason {
+        let message = resource.type_url().message_name();
         let kind = message.rsplit_once('.').map_or(message, |(_, kind)| kind);
         let kind = cut(kind, MAX_NAME_LEN);
         let name = cut(resource.name(), MAX_NAME_LEN);
@@ -77,7 +132,7 @@ impl OpenStream {
         );
         self.secret_access = SecretAccess::Refused;
         self.server.refused_secrets.record(&self.info, &reason);
-        Err(CloseReason::NotAdmitted(StreamError::denied(reason)))
+        CloseReason::NotAdmitted(StreamError::denied(reason))
     }
 
     /// Waits before the end of a stream that was refused a secret. Returns immediately for other streams.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
-use portolan_core::{Peer, TypeUrl};
+use portolan_core::{Peer, Resource, TypeUrl};
 use portolan_server::{AdmitAll, XdsServer};
 use portolan_types::envoy::config::core::v3::{DataSource, data_source::Specifier};
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
@@ -117,6 +117,24 @@ async fn each_service_and_variant_refuses_a_secret_to_a_remote_client() {
             assert_eq!(is_served(client).await, expected, "{path} from {address}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remote_client_that_resumes_with_its_secret_is_refused() {
+    let xds = server(&source_with(&SECRET, &generic_secret()));
+    let secret = Resource::builder(SECRET, "a", generic_secret());
+    let version = secret.build().unwrap().version().to_string();
+    let resumption = DeltaDiscoveryRequest {
+        initial_resource_versions: [("a".to_owned(), version)].into(),
+        node: Some(node("n")),
+        type_url: SECRET.to_string(),
+        resource_names_subscribe: vec!["a".to_owned()],
+        ..DeltaDiscoveryRequest::default()
+    };
+    let client = open_from(&xds, DELTA, REMOTE).await;
+    client.send(&resumption);
+    assert!(!is_served(client).await);
+    assert!(reasons(&xds)[0].contains(r#"Secret "a" has"#));
 }
 
 #[tokio::test(start_paused = true)]
