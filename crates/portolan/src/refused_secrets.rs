@@ -9,8 +9,13 @@ pub(crate) fn show_refused_secrets(xds: &XdsServer, status: &PublishStatus) {
         let mut problems = Vec::new();
         for refused in refused.groups() {
             let group = refused.group.unwrap_or_default();
-            let problem =
-                Problem::of_refused_secrets(&group, &refused.reason, refused.since, refused.age);
+            let problem = Problem::of_refused_secrets(
+                &group,
+                refused.nodes,
+                &refused.reason,
+                refused.since,
+                refused.age,
+            );
             problems.push(problem);
         }
         problems

@@ -26,6 +26,8 @@ pub struct RefusedSecrets(Arc<Mutex<BTreeMap<Key, Record>>>);
 pub struct RefusedGroup {
     /// `None` if the source has no groups.
     pub group: Option<String>,
+    /// The IDs of the nodes.
+    pub nodes: Vec<String>,
     /// Names a node, the resource and the remedy.
     pub reason: String,
     /// The time of the first refusal.
@@ -66,6 +68,7 @@ impl RefusedSecrets {
             };
             groups.push(RefusedGroup {
                 group: key.group.clone(),
+                nodes: nodes.iter().map(|(key, _)| key.node.clone()).collect(),
                 reason: format!("node {:?} {others} no updates: {}", key.node, record.reason),
                 since: record.since,
                 age: record.first.elapsed(),

@@ -184,6 +184,11 @@ impl<G: GroupKey> Board<G> {
         sources.push(source);
     }
 
+    pub(crate) fn server_problems(&self) -> Vec<Problem> {
+        let server = self.server.get();
+        server.map_or_else(Vec::new, |ServerProblems(read)| read())
+    }
+
     /// Records the result of a translation. `name` returns the name of the group.
     pub(crate) fn reported(
         &self,
@@ -253,9 +258,7 @@ impl<G: GroupKey> AnyBoard for Board<G> {
         let of_sources = sources.iter().filter_map(ShownFollower::problem);
         let mut problems = Vec::from_iter(of_sources);
         problems.extend(self.problems_of_groups());
-        if let Some(ServerProblems(read)) = self.server.get() {
-            problems.extend(read());
-        }
+        problems.extend(self.server_problems());
         problems
     }
 

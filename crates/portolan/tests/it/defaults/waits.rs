@@ -43,6 +43,17 @@ async fn a_wait_without_nodes_is_accepted_only_with_the_named_way_out() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_report_names_a_group_without_nodes() {
+    let plane = registered(builder());
+    plane.publish(proxy("web")).await.unwrap();
+    connect(&plane).await;
+    let scope = WaitScope::groups([edge(), "mesh".to_owned()]);
+    let report = plane.publisher().wait(scope, DEADLINE).await.unwrap();
+    let expected = r#"1 node missing; no node in "mesh";"#;
+    assert!(report.to_string().contains(expected), "{report}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_wait_needs_each_named_group_and_node() {
     let plane = registered(builder());
     plane.publish(proxy("web")).await.unwrap();
