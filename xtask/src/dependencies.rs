@@ -17,9 +17,9 @@ const CHECKS: [&str; 3] = [
     "--manifest-path=adapters/Cargo.toml check --allow=duplicate licenses bans sources",
 ];
 
-/// The maximum number of crates that a program compiles on Linux for the library `portolan` without features, itself and
+/// The maximum number of crates that a program compiles on Linux for the library `portolan` with its default features, itself and
 /// procedural macros included. Raise it only if a new dependency is worth its compile time for every user.
-const MAX_CRATES: usize = 102;
+const MAX_CRATES: usize = 109;
 
 /// Its generated code comes from our own `.proto` file.
 const OWN_SCHEMA: &str = "portolan-testkit";
