@@ -91,7 +91,7 @@ pub struct NodeJson<'a> {
     /// Whether the server denied the last stream of a disconnected node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denied: bool,
-    /// Whether a disconnected node lacked a change when it left.
+    /// Whether a disconnected node had stopped answering, and lacks a change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub left_behind: bool,
     /// The newest publication of the group that the client ACKed on all of its streams.

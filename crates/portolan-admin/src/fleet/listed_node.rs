@@ -1,15 +1,16 @@
 //! The entry of a node in the list of the fleet.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::ResourceTypes;
-use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus, XdsServer};
+use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
 use tonic::Code;
 
+use super::left_behind::LeftBehind;
 use super::{ListenerNack, Note};
 use crate::api::{AssignmentJson, NodeDescription, NodeJson, NodeState, NodeVerdict};
+use crate::diagnoses::Origins;
 use crate::history::delayed_listeners;
 use crate::type_names::type_name;
 
@@ -18,11 +19,6 @@ use crate::type_names::type_name;
 ///
 /// Keep this equal to `MEMORY` in `delivery_tracker/departures.rs` of `portolan-translator`, which counts disconnected nodes for a part.
 const MEMORY: Duration = Duration::from_secs(600);
-
-/// A node is left behind if it had lacked a change for this long when it left. A pod that stops often misses the update of its last moment.
-const MIN_LAG: Duration = Duration::from_secs(2);
-/// The streams of a node that end within this time belong to one disconnect.
-const SAME_DISCONNECT: Duration = Duration::from_secs(1);
 
 /// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.
 #[derive(Debug)]
@@ -44,25 +40,14 @@ pub(super) struct ListedNode {
 
 impl ListedNode {
     /// An entry for each stream that ended lately. Its node can have reconnected.
-    pub(super) fn of_ended_streams(xds: &XdsServer, now: SystemTime) -> Vec<Self> {
-        let mut ended = xds.status().all_ended_streams();
+    pub(super) fn of_ended_streams(origins: &Origins, now: SystemTime) -> Vec<Self> {
+        let mut ended = origins.xds.status().all_ended_streams();
         ended.retain(|stream| now.duration_since(stream.ended()).unwrap_or_default() < MEMORY);
-        // Without ADS, the last stream of a node need not be the one that lacked the change.
-        let mut left_behind_at = HashMap::new();
+        let mut left_behind = LeftBehind::new(origins.groups.as_deref());
         let mut entries = Vec::new();
         for stream in &ended {
-            let lasted = |since| stream.ended().duration_since(since).unwrap_or_default();
-            if stream
-                .outdated_since()
-                .is_some_and(|since| lasted(since) >= MIN_LAG)
-            {
-                left_behind_at.insert(stream.node(), stream.ended());
-            }
-            let is_left_behind = left_behind_at
-                .get(stream.node())
-                .is_some_and(|at| lasted(*at) < SAME_DISCONNECT);
             entries.push(Self::encode(NodeJson {
-                left_behind: is_left_behind,
+                left_behind: left_behind.includes(stream),
                 ..Self::fields_of_ended(stream)
             }));
         }

@@ -12,19 +12,20 @@ use http::Extensions;
 use tokio::time::sleep;
 use tonic::transport::server::TcpConnectInfo;
 
+use super::silence::Silence;
 use crate::peer::tcp_info;
 
 /// The time in which the status of a refused stream reaches its client.
 const STATUS_TIME: Duration = Duration::from_millis(200);
 
-/// The open TCP connections of each [`Incoming`](super::Incoming).
+/// The open TCP connections of each [`Incoming`](super::Incoming), by remote address and oldest first.
 ///
 /// This belongs to the process, because nothing links an `Incoming` to the services on the user's tonic server. A call carries
 /// only a `TcpConnectInfo`, which has no room for a handle.
-static BY_ADDRESSES: LazyLock<DashMap<Addresses, Arc<Closer>>> = LazyLock::new(DashMap::new);
+static BY_PEER: LazyLock<DashMap<SocketAddr, Vec<Arc<Closer>>>> = LazyLock::new(DashMap::new);
 
 /// Both ends of a TCP connection, which identify it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Addresses {
     local: SocketAddr,
     remote: SocketAddr,
@@ -49,6 +50,7 @@ pub(crate) struct Closer {
     discovery_streams: AtomicUsize,
     /// Set while a refusal waits for [`STATUS_TIME`], so that any number of refusals on a connection needs only one task.
     has_refusal: AtomicBool,
+    pub(super) silence: Silence,
 }
 
 impl Closer {
@@ -59,23 +61,43 @@ impl Closer {
             ..Self::default()
         });
         if let Some(addresses) = closer.addresses {
-            BY_ADDRESSES.insert(addresses, Arc::clone(&closer));
+            let mut closers = BY_PEER.entry(addresses.remote).or_default();
+            closers.push(Arc::clone(&closer));
         }
         closer
     }
 
     pub(super) fn unregister(self: &Arc<Self>) {
         if let Some(addresses) = &self.addresses {
-            // After a reset, a new connection can have the same addresses before the old one is dropped.
-            BY_ADDRESSES.remove_if(addresses, |_, closer| Arc::ptr_eq(closer, self));
+            BY_PEER.remove_if_mut(&addresses.remote, |_, closers| {
+                closers.retain(|closer| !Arc::ptr_eq(closer, self));
+                closers.is_empty()
+            });
         }
     }
 
     /// The connection of a call, if an [`Incoming`](super::Incoming) has accepted it on TCP.
     pub(crate) fn of_call(call: &Extensions) -> Option<Arc<Self>> {
         let addresses = Addresses::of(tcp_info(call)?)?;
-        let closer = BY_ADDRESSES.get(&addresses)?;
-        Some(Arc::clone(&closer))
+        let closers = BY_PEER.get(&addresses.remote)?;
+        // After a reset, a new connection can have the same addresses before the old one is dropped.
+        let newest = closers
+            .iter()
+            .rfind(|closer| closer.addresses == Some(addresses));
+        newest.cloned()
+    }
+
+    /// The connection from this address, if there is exactly one.
+    pub(crate) fn of_peer(address: SocketAddr) -> Option<Arc<Self>> {
+        match BY_PEER.get(&address)?.as_slice() {
+            [only] => Some(Arc::clone(only)),
+            _ => None,
+        }
+    }
+
+    /// For a call that has just lost its client: whether the client had stopped answering.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        !self.closed.load(Ordering::Acquire) && self.silence.is_long()
     }
 
     pub(super) fn close(&self) {

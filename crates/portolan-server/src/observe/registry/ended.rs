@@ -25,7 +25,8 @@ pub struct EndedStream {
     ended: SystemTime,
     /// See [`OversizedFailures::failing_since`].
     failing_since: Option<SystemTime>,
-    pub(super) outdated_since: Option<SystemTime>,
+    pub(super) was_outdated: bool,
+    was_unresponsive: bool,
     code: Code,
     reason: Box<str>,
 }
@@ -44,10 +45,17 @@ impl EndedStream {
             opened,
             ended: SystemTime::now(),
             failing_since: None,
-            outdated_since: None,
+            was_outdated: false,
+            was_unresponsive: *reason == CloseReason::Stalled,
             code: reason.status().code(),
             reason: cut(&reason.to_string(), MAX_TEXT).into(),
         }
+    }
+
+    /// Corrects [`CloseReason::Disconnected`], which also covers a connection that the server has closed at a keepalive timeout.
+    pub(super) fn note_timeout(&mut self) {
+        self.was_unresponsive = true;
+        self.reason = "the client stopped answering, so the server closed the connection".into();
     }
 
     /// The number of the stream, see [`StreamInfo::id`].
@@ -87,11 +95,18 @@ impl EndedStream {
         self.failing_since.unwrap_or(self.ended)
     }
 
-    /// Since when the client had lacked a publication at the end of the stream, because it had not answered or had NACKed it.
+    /// Whether the client lacked a publication at the end of the stream, because it had not answered or had NACKed it.
     #[doc(hidden)]
     #[must_use]
-    pub fn outdated_since(&self) -> Option<SystemTime> {
-        self.outdated_since
+    pub fn was_outdated(&self) -> bool {
+        self.was_outdated
+    }
+
+    /// Whether the server gave up on the client, which may still run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_unresponsive(&self) -> bool {
+        self.was_unresponsive
     }
 
     /// The status that the client received, unless it had disconnected.
