@@ -28,7 +28,7 @@ pub(crate) use self::kind::DiagnosisKind;
 pub(crate) use self::lines::{lines, titles};
 use self::unreported::UnreportedClusters;
 use crate::findings::AdvisorySource;
-use crate::groups::GroupStore;
+use crate::groups::{GroupStore, group_of};
 
 /// The parts of a control plane that the routes read.
 #[derive(Clone, Debug)]
@@ -78,6 +78,7 @@ impl Origins {
                 .filter(|_| !diagnosis.group.as_deref().is_some_and(is_unserved));
         }
         freeze_behind_sources(&mut diagnoses);
+        drop_deserted_groups(&mut diagnoses, &self.xds);
         if let Some(steering) = &self.steering {
             let is_fleet_rolled_back = steering.fleet_status().rollback.is_some();
             let holds = steering.holds().into_iter();
@@ -111,6 +112,27 @@ impl Origins {
         diagnoses.sort_by_key(|diagnosis| (diagnosis.kind, diagnosis.since));
         diagnoses
     }
+}
+
+/// The publish loop keeps a group for a while after its last node has left. A missing group without nodes is no problem.
+fn drop_deserted_groups(diagnoses: &mut Vec<Diagnosis>, xds: &XdsServer) {
+    let is_missing = |diagnosis: &Diagnosis| diagnosis.kind == DiagnosisKind::NoSuchGroup;
+    let missing = diagnoses.iter().filter(|diagnosis| is_missing(diagnosis));
+    let mut deserted: BTreeSet<_> = missing
+        .filter_map(|diagnosis| diagnosis.group.clone())
+        .collect();
+    if deserted.is_empty() {
+        return;
+    }
+    for node in xds.status().nodes() {
+        if let Some(group) = group_of(&node) {
+            deserted.remove(group);
+        }
+    }
+    diagnoses.retain(|diagnosis| {
+        let group = diagnosis.group.as_ref();
+        !(is_missing(diagnosis) && group.is_some_and(|group| deserted.contains(group)))
+    });
 }
 
 /// No endpoints pass a denial while the source of the group is stuck.
