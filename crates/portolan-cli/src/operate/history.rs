@@ -49,10 +49,17 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
         .iter()
         .filter(|_| !history.updates.is_empty() || history.steered);
     let configurations = configurations.map(|config| {
-        (
-            Some(config.since),
-            format!("the source changed to {}", config.id),
-        )
+        // After a restart without a store, the first entry is no change.
+        let is_first = history
+            .entries
+            .last()
+            .is_some_and(|first| (first.id, first.since) == (config.id, config.since));
+        let event = if is_first {
+            "the history begins with"
+        } else {
+            "the source changed to"
+        };
+        (Some(config.since), format!("{event} {}", config.id))
     });
     let decisions = decisions.into_iter().flatten();
     let decisions = decisions.map(|decision| (parse_time(&decision.at), decision.text));
@@ -105,16 +112,18 @@ fn state(entry: &ConfigurationJson, history: &HistoryJson) -> String {
     let do_all_nack = nodes.nacking > 0 && nodes.nacking == nodes.assigned;
     let assigned = count(nodes.assigned as u64, "node");
     let nacks = format!("NACKed by {} of {assigned}", nodes.nacking);
+    let without_ack = if entry.was_nacked {
+        "NACKed and never ACKed"
+    } else {
+        "never served"
+    };
     let states = [
         (entry.model, "model"),
         (entry.served && !do_all_nack, "served"),
         (entry.on_canaries, "on canaries"),
         (entry.denied, "rolled back"),
         (nodes.nacking > 0, nacks.as_str()),
-        (
-            is_past && entry.reached == Some(Reach::None),
-            "never served",
-        ),
+        (is_past && entry.reached == Some(Reach::None), without_ack),
         (
             is_past && entry.reached == Some(Reach::Some),
             "reached only some nodes",
@@ -124,12 +133,27 @@ fn state(entry: &ConfigurationJson, history: &HistoryJson) -> String {
             "previous",
         ),
         (entry.repeated, "repeated above"),
+        (
+            follows_gap(entry, &history.entries),
+            "after omitted changes",
+        ),
         (entry.omitted > 0, "secrets not stored"),
     ];
     let states = states
         .into_iter()
         .filter_map(|(is_so, state)| is_so.then_some(state));
     Vec::from_iter(states).join(", ")
+}
+
+/// The history keeps only the newest repeated entries, so an entry can have replaced another configuration than the one below it.
+fn follows_gap(entry: &ConfigurationJson, entries: &[ConfigurationJson]) -> bool {
+    let mut from_entry = entries
+        .iter()
+        .skip_while(|other| (other.id, other.since) != (entry.id, entry.since));
+    let below = from_entry.nth(1);
+    below
+        .zip(entry.replaced)
+        .is_some_and(|(below, replaced)| below.id != replaced)
 }
 
 #[cfg(test)]

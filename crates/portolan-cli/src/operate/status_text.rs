@@ -44,6 +44,7 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, remote: &
             lines.add(format_args!("    {line}"));
         }
     }
+    describe_left_behind(&status.fleet.nodes, &mut lines);
     lines.notes(&status.fleet.notes, now);
     describe_nodes(status, max, now, &mut lines);
     describe_types(&status.types, now, &mut lines);
@@ -86,6 +87,21 @@ fn headline(counts: &NodeCounts, exit: Exit) -> String {
         return line + ", 0 disconnected.";
     }
     format!("{line}. Not counted: {disconnected} disconnected.")
+}
+
+/// A warning, as on the page. The table of nodes names them.
+fn describe_left_behind(nodes: &[NodeJson<'_>], lines: &mut Lines) {
+    let left = nodes.iter().filter(|node| node.left_behind).count();
+    if left == 0 {
+        return;
+    }
+    lines.gap();
+    lines.add(format_args!(
+        "Warning: {} left without a change",
+        count(left as u64, "node")
+    ));
+    lines.add("  A proxy that still runs serves its old configuration until it reconnects.");
+    lines.add("  Check whether these proxies hang, have lost their machine, or cannot reach the control plane.");
 }
 
 /// The rollouts, the groups that changed last, and the last commands.
@@ -197,6 +213,7 @@ fn describe_nodes(status: &FleetOverview, max: usize, now: SystemTime, lines: &m
             (NodeState::Latest, Some(NodeRole::Canary)) => "canary",
             (NodeState::Latest, Some(NodeRole::Waiting)) => "waiting",
             (NodeState::Latest, Some(NodeRole::RolledBack)) => "rolled back",
+            _ if node.left_behind => "left behind",
             (state, _) => state_name(state),
         };
         let has = || Some(format!("has {}", node.assigned?.configuration));
