@@ -1,7 +1,13 @@
 // One request to the admin service.
 
+/** The number of HTTP/1.1 connections that a browser keeps to one server. */
+const POOL_SIZE = 6;
+
 /** A request that has failed. Its message is for the reader. */
 export class RequestError extends Error {
+  /** Whether the request has timed out, as it does on a connection that the network has dropped without a reset. */
+  isTimeout = false;
+
   /**
    * @param {string} message
    * @param {number} status 0 if there was no response.
@@ -33,9 +39,7 @@ export class RequestError extends Error {
  * @param {Options} options
  */
 export async function request(path, options) {
-  const { response, text } = await exchange(path, options).catch(() => {
-    throw new RequestError("no response", 0, false);
-  });
+  const { response, text } = await exchange(path, options);
   const { status } = response;
   const etag = response.headers.get("ETag");
   if (status === 304) return { etag, text: null };
@@ -44,6 +48,21 @@ export async function request(path, options) {
   if (response.ok && isJson) return { etag, text };
   const message = errorIn(text);
   throw new RequestError(message ?? `HTTP status ${status}`, status, message !== null);
+}
+
+/**
+ * Closes the browser's idle connections that no longer work. Otherwise each of them would cost one retry its whole timeout.
+ * One request occupies each connection, and the first response aborts the others.
+ * @param {string} path Should have a small response.
+ * @param {Options} options
+ */
+export async function closeDeadConnections(path, { signal, timeout }) {
+  const answered = new AbortController();
+  const options = { signal: AbortSignal.any([signal, answered.signal]), timeout };
+  const probes = Array.from({ length: POOL_SIZE }, () => exchange(path, options));
+  // The next request reports an error.
+  await Promise.any(probes).catch(() => null);
+  answered.abort();
 }
 
 /**
@@ -73,6 +92,10 @@ async function exchange(path, { signal, timeout, etag, isPreloaded }) {
     const response = await fetch(new URL(path, location.origin + location.pathname), init);
     const text = await new Response(response.body?.pipeThrough(restartingTimer)).text();
     return { response, text };
+  } catch {
+    const error = new RequestError("no response", 0, false);
+    error.isTimeout = silence.signal.aborted;
+    throw error;
   } finally {
     clearTimeout(timer);
   }

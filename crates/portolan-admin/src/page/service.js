@@ -4,7 +4,7 @@
 // its regular end proves that the control plane still answers.
 
 import { documents } from "./documents.js";
-import { request } from "./request.js";
+import { closeDeadConnections, request } from "./request.js";
 
 /** The service sends an answer after this time, even if nothing changed. An idle page sends no other request. */
 const HOLD_SECONDS = 6;
@@ -116,6 +116,7 @@ async function nextAnswer(signal) {
       await delay(LONG_PAUSE);
     }
   }
+  if (failure?.isTimeout) await closeDeadConnections("api/v1/fleet?top", options);
   return request("api/v1/fleet", options);
 }
 
