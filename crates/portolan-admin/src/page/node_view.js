@@ -19,7 +19,11 @@ let shownId = "";
 export function showNode(fleet, current) {
   const id = current.view ? "" : current.node;
   panel.hidden = !id;
-  if (id !== shownId) panel.scrollTop = 0;
+  if (id && id !== shownId) {
+    panel.scrollTop = 0;
+    // On a phone, the problems above the panel can fill the screen.
+    panel.scrollIntoView();
+  }
   shownId = id;
   if (!id) return;
   listed = fleet.find((entry) => entry.id === id);
