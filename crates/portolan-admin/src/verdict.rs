@@ -16,7 +16,8 @@ use crate::type_names::type_name;
 /// The group has no publication, or only a stored one that may be older than what a running node has.
 const UNPUBLISHED: &str = "gets no response until its group has a configuration for it";
 
-/// Envoy watches the files of a secret that it has NACKed, and does not report that it has loaded them.
+/// Envoy watches the files of a secret that it has NACKed, and does not report that it has loaded them. `page/nack_text.js` recognizes
+/// the start of this text.
 const SECRET_FILES: &str = "; the secret names files, which Envoy 1.37 or newer loads by itself when they arrive, so check its /certs";
 
 /// Envoy's error if the directory of such a file is missing. It then never loads the file.

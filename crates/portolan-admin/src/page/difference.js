@@ -76,15 +76,16 @@ function drains({ drains, omitted_drains }) {
 /**
  * Shows the difference at a path.
  * @param {string} path
+ * @param {boolean} [showsUpdates] Whether to name the endpoints and secrets that differ too.
  */
-export function showDifference(path) {
+export function showDifference(path, showsUpdates = true) {
   const difference = readCostly(path);
   /** @type {Difference | null} */
   const data = difference.data;
   if (!data) return h("p.empty", placeholder("The difference", difference));
   return [
     changeList(data),
-    data.also_changed && h("p.empty", `Also changed: ${data.also_changed}.`),
+    showsUpdates && data.also_changed && h("p.empty", `Also changed: ${data.also_changed}.`),
   ];
 }
 

@@ -7,6 +7,14 @@ const PREAMBLE = /Error adding\/updating (?:listener|cluster)\(s\) /;
 const CONSTRAINT = /ValidationError\.([\w[\]]+: (?!embedded message).*?)\)(?:$|[:;,] | \S+: )/;
 /** Protobuf starts a dump with a marker that differs between processes, so equal NACKs would look different. */
 const DUMP_MARKER = /goo\.gle\/\w+ *(?:\\n)?/g;
+/** The advice that `verdict.rs` appends to the NACK of a secret. */
+const SECRET_FILES = /; the secret names files, which Envoy [^;]*$/;
+
+/**
+ * Whether Envoy can still load the NACKed secret from its files.
+ * @param {string} reason
+ */
+export const hasSecretFiles = (reason) => SECRET_FILES.test(reason);
 
 /**
  * A message without dump markers and escaped line breaks.
@@ -20,12 +28,14 @@ export const tidyNack = (message) => message.replace(DUMP_MARKER, "").replace(/\
  * @returns {[string, string]}
  */
 export function splitNack(reason) {
-  const text = reason.replace(PREAMBLE, "");
+  const text = reason.replace(PREAMBLE, "").replace(SECRET_FILES, "");
   const constraint = CONSTRAINT.exec(text);
   if (constraint) return [text.slice(0, text.indexOf(": ") + 2), constraint[1]];
   const parts = text.split(/(?<=: )/);
   // A last part without a space is only a value, as in "Invalid path: /ca.pem".
-  let start = parts.length - 1;
+  // A path can contain anything, so no cause starts within it.
+  const path = parts.indexOf("Invalid path: ");
+  let start = path > 0 ? path : parts.length - 1;
   while (start > 1 && !parts[start].trim().includes(" ")) start -= 1;
   const context = parts.slice(0, start).join("");
   const isLong = context.length > MAX_CONTEXT;
@@ -34,7 +44,8 @@ export function splitNack(reason) {
 }
 
 /**
- * Whether `splitNack` leaves out more than Envoy's preamble.
+ * Whether `splitNack` leaves out more than Envoy's preamble and the server's advice.
  * @param {string} reason
  */
-export const isShortened = (reason) => splitNack(reason).join("") !== reason.replace(PREAMBLE, "");
+export const isShortened = (reason) =>
+  splitNack(reason).join("") !== reason.replace(PREAMBLE, "").replace(SECRET_FILES, "");

@@ -38,6 +38,9 @@ import { badge, breakable, capitalize, count, number, plainCancellation, since }
 /** The number of groups that a line names. */
 const MAX_GROUPS = 5;
 
+/** A release would send the last valid source, which still has the fault. */
+export const CORRECT_FIRST = "Correct the source first. Then release the rollback.";
+
 const DENIALS = [
   "source_invalid",
   "translator_failed",
@@ -57,7 +60,7 @@ export function showProblems(problems) {
   list.hidden = problems.length === 0;
   // The list scrolls, so a warning must not push a problem out of sight.
   const sorted = [...problems].sort((a, b) => Number(a.warning) - Number(b.warning));
-  render(list, sorted.map(line));
+  render(list, sorted.map((problem) => line(problem, problems)));
 }
 
 /**
@@ -126,8 +129,26 @@ export function findingsSection(title, subtitle, { listed, omitted }) {
   );
 }
 
-/** @param {Problem} problem */
-function line(problem) {
+/**
+ * Whether a problem offers the release of a group whose source may be denied.
+ * @param {Problem} problem
+ * @param {Problem[]} problems
+ */
+function isReleaseEarly({ commands, groups }, problems) {
+  if (!commands.some(({ command }) => command === "release")) return false;
+  /** @param {Problem} denial */
+  const mayApply = (denial) =>
+    denial.group_count === 0 ||
+    denial.group_count > denial.groups.length ||
+    denial.groups.some((name) => groups.includes(name));
+  return problems.filter(isDenial).some(mayApply);
+}
+
+/**
+ * @param {Problem} problem
+ * @param {Problem[]} problems
+ */
+function line(problem, problems) {
   const { cause, source, replica, deletion } = problem;
   const hasOneDeletion = deletion !== null && problem.group_count === 1;
   return h(
@@ -152,6 +173,7 @@ function line(problem) {
       problem.next_step,
       hasOneDeletion && [" The id of the deletion is ", h("code", deletion), "."],
     ),
+    replica === null && isReleaseEarly(problem, problems) && h("p", h("strong", CORRECT_FIRST)),
     replica === null && problem.commands.map(remedy),
   );
 }

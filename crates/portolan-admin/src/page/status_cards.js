@@ -7,8 +7,8 @@ import { h } from "./dom.js";
 import { fold } from "./fold.js";
 import { entryTitle, nodesOnOthers, shortId, withShortIds } from "./history.js";
 import { canResend } from "./nack_origin.js";
-import { isShortened, splitNack } from "./nack_text.js";
-import { endpoints, isDenial, remedy } from "./problems.js";
+import { hasSecretFiles, isShortened, splitNack } from "./nack_text.js";
+import { CORRECT_FIRST, endpoints, isDenial, remedy } from "./problems.js";
 import { quarantined, steps } from "./steering.js";
 import { ago, breakable, count, number, plainCancellation, since } from "./text.js";
 
@@ -191,7 +191,7 @@ function nackCard(group, nodes) {
     "Next step": [
       h("p", "Correct the resource in the source, or revert the change there."),
       undo(group),
-      retry(group),
+      retry(group, nodes),
       checkStep(group),
     ],
   });
@@ -200,11 +200,14 @@ function nackCard(group, nodes) {
 /**
  * The step after a fix on the nodes, such as a port that is free again.
  * @param {Group} group
+ * @param {FleetNode[]} nodes
  */
-function retry({ name, nack: { types } }) {
+function retry({ name, nack: { types } }, nodes) {
   if (types.length === 0) return null;
   const condition = "If you fixed the cause on the nodes instead";
   if (types.some(canResend)) return step(`${condition}, retry:`, action("resend-nacked", {}, name));
+  if (nodes.every(({ reason }) => hasSecretFiles(reason)))
+    return h("p.empty", `${condition}, check their /certs. Envoy 1.37 or newer loads a secret's files when they arrive.`);
   return h("p.empty", `${condition}, change the resource's content anyway. Envoy does not load the same bytes twice.`);
 }
 
@@ -310,7 +313,7 @@ function rollbackCard(group, problem) {
  * @param {Steering} steering
  */
 function releaseAdvice({ problems }, steering) {
-  if (problems.some(isDenial)) return h("p", "Correct the source first. Then release the rollback.");
+  if (problems.some(isDenial)) return h("p", CORRECT_FIRST);
   if (steering.model === steering.served)
     return h("p", "The source matches the served configuration, so you can release the rollback.");
   return [
@@ -337,7 +340,7 @@ function leftCard(group, nodes) {
     Cause: reasons(nodes, breakable),
     "Last change": lastChange(group),
     "Next step":
-      "Check whether these proxies hang, have crashed, or cannot reach the control plane. " +
+      "Check whether these proxies hang, have lost their machine, or cannot reach the control plane. " +
       "If you stopped them, there is nothing to do, and they leave this page after ten minutes.",
   });
 }

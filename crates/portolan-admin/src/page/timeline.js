@@ -33,12 +33,15 @@ export function timeline(group, current) {
   const events = [...(group.steering?.events ?? []), ...updates]
     .map(({ at, text }) => ({ at, text: capitalize(withShortIds(plainCancellation(text), history)) }))
     .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
-  const rows = entries.map((entry) => {
+  const rows = entries.map((entry, position) => {
+    const below = entries[position + 1];
+    const followsGap = below && entry.replaced && entry.replaced !== below.id;
     const later = events.filter(({ at }) => Date.parse(at) >= Date.parse(entry.since));
     return [
       entryRow(entry, statusOf(entry, group.nack.accepted), entry === selected, current),
       eventRows(events.splice(0, later.length), entry.since),
       entry === selected && details(group, history, entry, current.older),
+      followsGap && h("div.events", h("p.event", "Changes between these entries are not stored")),
     ];
   });
   return h(
@@ -180,6 +183,9 @@ function details(group, history, to, older) {
   // Several changes can wait behind a rollout, and the canaries get them together.
   const served = to.on_canaries ? others.find((entry) => entry.served) : undefined;
   const from = chosen ?? served ?? others.find(({ id }) => id === to.replaced);
+  // A configuration is stored with the endpoints and secrets of its newest entry, which an earlier change did not have.
+  const hasReturned = from && history.entries.indexOf(from) < history.entries.indexOf(to);
+  const showsUpdates = !to.repeated && !hasReturned;
   const options = others.map((entry) => h("option", { value: entry.id }, shortId(entry)));
   const menu = h(
     "select",
@@ -196,10 +202,10 @@ function details(group, history, to, older) {
       others.length > 0 && h("label", "Compared with ", menu),
     ),
     from
-      ? showDifference(differencePath(group.name, from.id, to.id))
+      ? showDifference(differencePath(group.name, from.id, to.id), showsUpdates)
       : h("p.empty", "The configuration before it is not stored."),
     to.omitted > 0 && h("p.empty", `Not stored: ${count(to.omitted, "resource")} with secrets.`),
-    rollbackAdvice(group, history, to.id),
+    rollbackAdvice(group, history, to),
   );
 }
 
@@ -207,13 +213,14 @@ function details(group, history, to, older) {
  * How to return to a configuration, or how to leave the live one.
  * @param {Group} group
  * @param {History} history
- * @param {string} id
+ * @param {Entry} selected
  */
-function rollbackAdvice(group, { entries, steered }, id) {
+function rollbackAdvice(group, { entries, steered }, { id, repeated }) {
   // Only the newest entry of a configuration has its roles.
   const position = entries.findIndex((entry) => entry.id === id);
   const entry = entries[position];
   if (entry.served) {
+    if (repeated) return h("p.step", "This configuration is served again, see its newer entry above.");
     if (position === entries.length - 1) return null;
     const advice = steered
       ? "To roll back, select an earlier entry. It shows the command."
