@@ -52,6 +52,12 @@ def get(url):
         return None
 
 
+def portolan(address: str, *arguments: str) -> str:
+    """The output of a command of the CLI that must succeed."""
+    command = [os.environ["PORTOLAN_BIN"], *arguments, f"--url={address}"]
+    return subprocess.check_output(command, text=True, env={"PORTOLAN_TOKEN": COMMAND_TOKEN})
+
+
 class Server:
     """A `portolan serve` that keeps its addresses and its store when it restarts."""
 
@@ -135,6 +141,7 @@ class Forwarder:
         self.target = target
         self.is_cut = False
         self.sockets = []
+        self.swallowed: set[socket.socket] = set()
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"http://127.0.0.1:{self.listener.getsockname()[1]}/"
         threading.Thread(target=self.accept, daemon=True).start()
@@ -151,12 +158,16 @@ class Forwarder:
                 for ends in [(client, server), (server, client)]:
                     threading.Thread(target=self.copy, args=ends, daemon=True).start()
 
-    @staticmethod
-    def copy(source, sink):
+    def copy(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(65536):
-                sink.sendall(data)
+                if source not in self.swallowed:
+                    sink.sendall(data)
             sink.shutdown(socket.SHUT_WR)
+
+    def swallow(self) -> None:
+        """Drops the data of the open connections, like a NAT that has forgotten them. New connections work."""
+        self.swallowed.update(self.sockets)
 
     def cut(self):
         self.is_cut = True

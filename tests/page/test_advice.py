@@ -1,13 +1,9 @@
 """The page blames the right change, and its next steps work."""
 
 import json
-import os
-import re
-import signal
-import subprocess
 
-from playwright.sync_api import expect
-from serve import COMMAND_TOKEN, TYPES, ServeTest
+from playwright.sync_api import Route, expect
+from serve import TYPES, ServeTest, portolan, wait_until
 
 
 class AdviceTest(ServeTest):
@@ -35,11 +31,35 @@ class AdviceTest(ServeTest):
             expect(self.page.locator(".selection .fields header")).to_have_text([change])
             expect(self.page.locator(".entry[aria-current]")).to_have_count(1)
 
-        command = [os.environ["PORTOLAN_BIN"], "history", "edge", f"--url={self.server.address}"]
-        table = subprocess.check_output(command, text=True, env={"PORTOLAN_TOKEN": COMMAND_TOKEN})
+        table = portolan(self.server.address, "history", "edge")
         rows = table.splitlines()[1:4]
         self.assertEqual(rows[0].split()[0], rows[2].split()[0])
         self.assertEqual(["1 removed" in rows[0], "1 added" in rows[1], "1 added" in rows[2]], [True] * 3, table)
+
+    def test_an_earlier_entry_is_not_blamed_for_a_later_endpoint_edit(self) -> None:
+        self.start_with_nodes()
+        self.publish("web", "b")
+        self.publish("web", "b", "c")
+        self.write_clusters("web", "b", "c", port=10)
+        self.open_group()
+        expect(self.cards).to_contain_text("Changed the endpoints")
+        self.write_clusters("web", "b", port=10)
+        expect(self.entries()).to_have_count(4)
+        selection = self.page.locator(".selection")
+        self.entries().nth(2).click()
+        expect(selection).to_contain_text("added cluster b")
+        expect(selection).not_to_contain_text("Also changed")
+        expect(selection).to_contain_text("This configuration is served again")
+
+    def test_the_history_marks_its_start_and_omitted_changes(self) -> None:
+        self.start()
+        for name in ["once", *["a", "b"] * 10]:
+            self.publish("web", name)
+        self.open_group()
+        expect(self.page.get_by_text("Changes between these entries are not stored")).to_have_count(1)
+        history = portolan(self.server.address, "history", "edge")
+        self.assertEqual(history.count("after omitted changes"), 1, history)
+        self.assertIn("the history begins with", history.splitlines()[-1])
 
     def test_the_diff_of_a_release_does_not_depend_on_the_selected_entry(self):
         self.start_with_nodes()
@@ -54,25 +74,6 @@ class AdviceTest(ServeTest):
         expect(self.cards.locator(".fields header")).to_have_text(["added cluster outage"])
         self.publish("web", "cart", "fixed")
         expect(self.cards.locator(".fields header")).to_have_text(["added cluster fixed"])
-
-    def test_a_proxy_that_leaves_without_a_change_is_named(self):
-        self.start_with_nodes()
-        frozen = self.join("edge-3")
-        self.wait_for_acks(3)
-        frozen.process.send_signal(signal.SIGSTOP)
-        self.publish("web", "cart")
-        self.open()
-        updating = self.page.locator("#node-list .row", has_text="Updating")
-        expect(updating).to_contain_text(["edge-3"])
-        # Any pod that stops can have a shorter lag. The end of the process stands for the keepalive timeout.
-        expect(updating.locator("time")).to_have_text(re.compile(r"^([3-9]|\d\d) s"))
-        frozen.process.kill()
-        expect(self.page.locator("#headline")).to_have_text("2 of 3 on the latest; 1 left without a change")
-        self.go_to("Groups")
-        expect(self.page.locator("#group-list .row")).to_contain_text(["2 of 3"])
-        self.page.get_by_role("link", name="edge", exact=True).click()
-        expect(self.cards.locator("h2")).to_have_text("1 node left without a change")
-        expect(self.cards).to_contain_text("edge-3")
 
     def test_a_proxy_that_stops_with_the_latest_configuration_is_named_without_a_warning(self):
         self.start_with_nodes()
@@ -92,10 +93,18 @@ class AdviceTest(ServeTest):
         self.open()
         expect(self.page.locator("#problems li")).to_have_count(2)
         expect(self.page.locator("#steering")).to_contain_text("added cluster cart")
-        self.page.mouse.move(200, 20)
+        expect(self.page.locator("#problems li", has_text="portolan release")).to_contain_text(
+            "Correct the source first"
+        )
+        for box in ["#problems", "#steering"]:
+            self.assertEqual(self.page.locator(box).evaluate("box => box.scrollHeight - box.clientHeight"), 0, box)
+        self.page.mouse.move(200, 300)
         self.page.mouse.wheel(0, 2000)
         for node in ["edge-1", "edge-2"]:
             expect(self.page.locator("#node-list .row", has_text=node)).to_be_in_viewport(ratio=0.9)
+        self.page.get_by_role("link", name="edge-1").click()
+        expect(self.page.locator("#node .types")).to_be_in_viewport(ratio=0.9)
+        expect(self.page.locator("#problems")).not_to_be_in_viewport()
 
     def test_the_last_change_is_an_endpoint_edit_only_if_that_is_newer(self):
         self.start_with_nodes()
@@ -119,6 +128,7 @@ class AdviceTest(ServeTest):
         expect(self.cards).to_contain_text("portolan resend-nacked")
         self.publish("web", "cart")
         expect(self.entries().locator(".badge")).to_have_text(["Live", "Was NACKed", "Earlier"])
+        self.assertNotIn("never served", portolan(self.server.address, "history", "edge"))
         selection = self.page.locator(".selection")
         self.entries().nth(1).click()
         expect(selection).to_contain_text("Nodes have NACKed this configuration")
@@ -126,24 +136,47 @@ class AdviceTest(ServeTest):
         expect(selection).to_contain_text("Return to this configuration")
         expect(selection).not_to_contain_text("NACKed")
 
-    def test_the_nack_of_a_secret_offers_no_resend(self):
+    def start_with_a_nacked_secret(self) -> None:
         secret = {"name": "invalid", "generic_secret": {"secret": {"inline_string": "content"}}}
         self.write("edge/secret.json", json.dumps([{"@type": f"{TYPES}.extensions.transport_sockets.tls.v3.Secret", **secret}]))
         self.start()
         self.join("edge-tls")
+        wait_until(lambda: self.server.get("fleet")["summary"]["nacking"])
         self.open_group()
+
+    def test_the_nack_of_a_secret_offers_no_resend(self):
+        self.start_with_a_nacked_secret()
         expect(self.cards).to_contain_text("change the resource's content")
         expect(self.cards).not_to_contain_text("resend-nacked")
         self.cards.get_by_role("link", name="edge-tls").click()
         expect(self.page.locator("#node blockquote")).to_have_text("the key is not valid")
         self.assertNotIn("resend-nacked", self.page.locator("#node").inner_text())
 
+    def test_the_nack_of_a_secret_with_files_stresses_only_the_error_of_envoy(self) -> None:
+        error = "Invalid path: /keys/a; hint: run rm"
+        advice = "the secret names files, which Envoy 1.37 or newer loads by itself when they arrive, so check its /certs"
+
+        def replace_reason(route: Route) -> None:
+            response = route.fetch()
+            route.fulfill(response=response, body=response.text().replace("the key is not valid", f"{error}; {advice}"))
+
+        self.page.route("**/api/v1/fleet", replace_reason)
+        self.page.route("**/api/v1/fleet?wait=*", lambda _: None)
+        self.start_with_a_nacked_secret()
+        expect(self.cards.locator("blockquote b")).to_have_text(error)
+        expect(self.cards.locator("[data-key='Next step']")).to_contain_text("check their /certs")
+        expect(self.cards).not_to_contain_text("change the resource's content")
+
     def test_a_mistyped_cluster_is_not_blamed_on_the_source(self):
         self.start()
-        self.join("edges-1")
+        mistyped = self.join("edges-1")
         self.open()
         expect(self.page).to_have_title("Nodes are in a group that does not exist")
         expect(self.page.locator("#problems")).to_contain_text("has no folder for this group")
+        expect(self.page.locator("#problems")).not_to_contain_text("frozen")
+        self.join("edge-1")
+        mistyped.process.kill()
+        expect(self.page.locator("#problems")).to_be_hidden()
 
     def test_a_reason_is_shown_as_it_was_written(self):
         self.start_with_nodes()

@@ -20,6 +20,13 @@ class FreshnessTest(ServeTest):
         """Waits for a request that finds no change."""
         self.page.wait_for_event("response", lambda response: response.status == 304)
 
+    def record_titles(self) -> None:
+        """Collects them in `window.titles`, because an assertion can miss a title that lasts only a moment."""
+        self.page.evaluate(
+            "() => { window.titles = []; const note = () => titles.push(document.title);"
+            " new MutationObserver(note).observe(document.head, { childList: true, subtree: true }) }"
+        )
+
     def start_with_token(self, token):
         (self.directory / "token").write_text(token)
         self.server.start(f"--admin-token-file={self.directory / 'token'}")
@@ -106,6 +113,18 @@ class FreshnessTest(ServeTest):
         forwarder.is_cut = False
         expect(self.connection).to_have_text("Live", timeout=RECOVERY)
 
+    def test_dead_idle_connections_do_not_prolong_an_outage(self) -> None:
+        self.start()
+        forwarder = Forwarder(self.server.port)
+        self.addCleanup(forwarder.close)
+        self.open("#view=group&name=edge", forwarder.address)
+        expect(self.cards).to_be_visible()
+        self.assertGreater(len(forwarder.sockets) // 2, 2, "the browser has idle connections")
+        self.record_titles()
+        forwarder.swallow()
+        wait_until(lambda: NO_ANSWER in self.page.evaluate("titles"))
+        expect(self.connection).to_have_text("Live", timeout=RECOVERY)
+
     def test_a_frozen_server_is_an_outage_also_in_the_title(self):
         self.start()
         self.open()
@@ -176,10 +195,7 @@ class FreshnessTest(ServeTest):
         other.freeze()
         expect(headline).to_have_text("1 of 1 on the latest; 1 replica unreachable")
         expect(self.page).to_have_title("1 replica unreachable")
-        self.page.evaluate(
-            "() => { window.titles = []; const note = () => titles.push(document.title);"
-            " new MutationObserver(note).observe(document.head, { childList: true, subtree: true }) }"
-        )
+        self.record_titles()
         self.wait_until_idle()
         self.wait_until_idle()
         self.assertNotIn(NO_ANSWER, self.page.evaluate("titles"))

@@ -60,6 +60,9 @@ struct Args {
     /// Run all checks, which also find settings without effect.
     #[arg(long)]
     all_checks: bool,
+    /// Close the connection of a client that does not answer after 7 s instead of 50 s.
+    #[arg(long)]
+    short_keepalive: bool,
 }
 
 /// The clusters of each group.
@@ -77,7 +80,9 @@ async fn main() -> Result<(), TestError> {
     tokio::spawn(axum::serve(listener, Router::new().fallback(render)).into_future());
 
     let by_prefix = NodeId::default().map(|id: String| group_of(&id).to_owned());
-    let mut plane = ControlPlane::builder(by_prefix, translate);
+    // The tests need clients that receive invalid resources.
+    let only_warn = Checks::new(portolan::resources::EnvoyReferences::default());
+    let mut plane = ControlPlane::builder(by_prefix, translate).with_checks(only_warn);
     let (store, fails) = watch::channel(false);
     let steering = Steering::builder().with_decisions(Store(MemoryStore::default(), fails));
     if args.steering {
@@ -100,7 +105,16 @@ async fn main() -> Result<(), TestError> {
     plane.publisher().show_source(&follower);
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let xds = incoming.local_addr()?;
-    tokio::spawn(plane.serve(incoming).until(pending::<()>()));
+    let mut serve = plane.serve(incoming);
+    if args.short_keepalive {
+        let [interval, timeout] = [1, 6].map(std::time::Duration::from_secs);
+        let transport = plane
+            .xds()
+            .transport()
+            .http2_keepalive_interval(Some(interval));
+        serve = serve.with_transport(transport.http2_keepalive_timeout(Some(timeout)));
+    }
+    tokio::spawn(serve.until(pending::<()>()));
 
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).await?;
     println!("http://{}/ {xds} {metrics}", listener.local_addr()?);
