@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use portolan::translator::Withheld;
+
 use super::TlsArgs;
 use super::directory::Resources;
 use super::folder_groups::FolderGroups;
@@ -45,10 +47,10 @@ impl Exposure {
         self,
         group: &str,
         with_secrets: &BTreeSet<Scope>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Withheld> {
         for scope in [None, Some(group.to_owned())] {
             if with_secrets.contains(&scope) {
-                self.check(&scope)?;
+                self.check(&scope).map_err(Withheld)?;
             }
         }
         Ok(())
