@@ -1,7 +1,8 @@
 //! Validates a `TypedStruct` of a known type as that type.
 //!
 //! People use this form for fields that are newer than our schema. So an unknown name is only a warning, and so is each
-//! lack of a field that the unknown one can replace. An unknown enum name in an access rule is an error, because Envoy fails open.
+//! lack of a field that the unknown one can replace. In an access rule, an unknown enum name and a misspelt field are errors,
+//! because Envoy fails open.
 
 use portolan_resources::reflect::{StructFault, StructProblem, convert_typed_structs};
 
@@ -76,6 +77,10 @@ fn violation_of(problem: &StructProblem, validator: &Validator) -> Option<Violat
     let (says, remedy) = match problem.fault {
         StructFault::UnknownField => (
             "is no field that the checks know in this TypedStruct",
+            newer,
+        ),
+        StructFault::MisspeltAccessField => (
+            "looks like a misspelt field; Envoy would ignore it, which can admit any client",
             newer,
         ),
         StructFault::UnknownValue => ("has a value that the checks do not know", newer),

@@ -280,3 +280,22 @@ fn an_unknown_enum_name_is_an_error_only_in_a_rule_that_decides_about_access() {
         ["warning structure rbac.shadow_rules.action"]
     );
 }
+
+#[test]
+fn an_unknown_field_of_an_access_rule_is_an_error_only_if_it_is_misspelt() {
+    let denies = |field, action| {
+        let rules = object(&[(action, r#"string_value: "DENY""#)]);
+        let rbac = listener("rbac.v3.RBAC", &[(field, &rules)]);
+        let lines = brief(&checks().check(&snapshot([rbac])));
+        lines
+            .iter()
+            .any(|line| line.starts_with("error structure rbac."))
+    };
+    assert!(denies("rules", "acton"));
+    assert!(denies("rule", "action"));
+    assert!(denies("Rules", "action"));
+    assert!(!denies("rules", "action"));
+    assert!(!denies("rules", "action_on_failure"));
+    assert!(!denies("shadow_rules", "acton"));
+    assert!(!denies("shadow_rule", "action"));
+}

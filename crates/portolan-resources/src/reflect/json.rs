@@ -75,7 +75,16 @@ impl JsonEncoder {
                 } else {
                     shown_name(key)
                 };
-                self.report(&child(path, name), StructFault::UnknownField);
+                let decides_access = outer_decides_access || is_of_access;
+                let meant = message.field_similar_to(key);
+                let is_misspelt_rule =
+                    meant.is_some_and(|field| !field.name.starts_with("shadow_"));
+                let fault = if decides_access && is_misspelt_rule {
+                    StructFault::MisspeltAccessField
+                } else {
+                    StructFault::UnknownField
+                };
+                self.report(&child(path, name), fault);
                 unread.fields.insert(key.clone(), value.clone());
                 continue;
             };

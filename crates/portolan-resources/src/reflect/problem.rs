@@ -18,6 +18,8 @@ pub struct StructProblem {
 pub enum StructFault {
     /// The schema has no such field. A newer Envoy can have it.
     UnknownField,
+    /// The same in a message that decides about access, if the name is one letter away from a field. Envoy ignores the field.
+    MisspeltAccessField,
     /// The enum has no such name. A newer Envoy can have it.
     UnknownValue,
     /// The same in a message that decides about access. Envoy uses the enum's default instead, such as `ALLOW`.
@@ -34,7 +36,10 @@ impl StructFault {
     /// Whether the checks deny it. The other faults are warnings.
     #[must_use]
     pub fn is_error(self) -> bool {
-        matches!(self, Self::Invalid(_) | Self::UnknownAccessValue)
+        matches!(
+            self,
+            Self::Invalid(_) | Self::MisspeltAccessField | Self::UnknownAccessValue
+        )
     }
 }
 

@@ -113,6 +113,14 @@ impl MessageType {
         fields.find(|field| field.name == key || camel_case(&field.name) == key)
     }
 
+    /// The field that is one edit away from an unknown key. The field of a newer Envoy differs more.
+    pub(super) fn field_similar_to(&self, key: &str) -> Option<&Field> {
+        let letters = |name: &str| name.replace('_', "").to_ascii_lowercase();
+        let written = letters(key);
+        let mut fields = self.fields.iter();
+        fields.find(|field| strsim::osa_distance(&written, &letters(&field.name)) <= 1)
+    }
+
     /// The name without its package, as a path has it: `upstream_tls_context`.
     pub(super) fn path_step(&self) -> String {
         let mut step = String::new();

@@ -2,9 +2,10 @@
 
 use super::fault::Fault;
 use super::fields::{
-    address, authz_override, chain, discovery, entry, jwt, jwt_override, jwt_requirement, jwt_rule,
-    key_override, listener, network_filter, network_rbac, password_override, permission, principal,
-    rbac_filter, rbac_override, rbac_policy, rbac_rules, route_match, socket_address, udp_options,
+    address, authz_override, chain, discovery, entry, host, jwt, jwt_override, jwt_requirement,
+    jwt_rule, key_override, listener, network_filter, network_rbac, password_override, permission,
+    principal, rbac_filter, rbac_override, rbac_policy, rbac_rules, route, route_match,
+    socket_address, udp_options,
 };
 use crate::schema::structure::{Body, Field};
 
@@ -67,6 +68,18 @@ pub(super) fn override_restricts((message, config): (&str, Body<'_>)) -> bool {
         rbac_override::TYPE => {
             let filter = config.message(rbac_override::FILTER).unwrap_or(Body::EMPTY);
             rbac_restricts(filter, rbac_filter::RULES, rbac_filter::MATCHER)
+        }
+        _ => false,
+    }
+}
+
+/// Whether a route or host serves nothing that an override could protect. Generators copy the overrides of an HTTPS host to the host
+/// that redirects to it.
+pub(super) fn only_redirects(message: &str, body: Body<'_>) -> bool {
+    match message {
+        route::TYPE => body.has(route::REDIRECT),
+        host::TYPE => {
+            body.has(host::ROUTES) && body.all(host::ROUTES).all(|own| own.has(route::REDIRECT))
         }
         _ => false,
     }

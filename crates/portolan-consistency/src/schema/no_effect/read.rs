@@ -293,6 +293,7 @@ impl<'a> Reader<'a> {
         } else {
             Some(Arc::new(Targets::of(message, body)))
         };
+        let only_redirects = access::only_redirects(message, body);
         for pair in body.all(map) {
             let key = pair.text(entry::KEY);
             let path = format!("{}[{:?}]", map.0, cut_chars(key, MAX_NAME));
@@ -312,7 +313,9 @@ impl<'a> Reader<'a> {
                     key: key.to_owned(),
                     package,
                     only_disables: is_disabled || config.is_some_and(only_disables),
-                    restricts: !is_disabled && config.is_some_and(access::override_restricts),
+                    restricts: !is_disabled
+                        && !only_redirects
+                        && config.is_some_and(access::override_restricts),
                     is_disabled,
                     is_optional,
                     targets: targets.clone(),

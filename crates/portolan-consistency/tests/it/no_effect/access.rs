@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portolan_consistency::{Checker, Checks, FindingKind, Policy, Severity};
 use portolan_core::Resource;
-use portolan_core::well_known::LISTENER;
+use portolan_core::well_known::{LISTENER, ROUTE};
 
 use super::parts::*;
 use crate::world::{resource, snapshot};
@@ -102,6 +102,24 @@ fn an_override_without_its_filter_is_an_error_if_it_restricts() {
         web(""),
     ];
     assert_eq!(severity(under_other_filter), ERROR);
+}
+
+#[test]
+fn an_override_without_its_filter_is_an_advisory_where_all_routes_redirect() {
+    let office = entry("guard", &rbac_override(&format!("rules {{ {OFFICE} }}")));
+    let redirect = "redirect { https_redirect: true }";
+    for (of_host, expected) in [
+        (route(&format!("{redirect} {office}")), ADVISORY),
+        (format!("{} {office}", route(redirect)), ADVISORY),
+        (format!("{} {office}", route(TO_WEB)), ERROR),
+    ] {
+        let routes = resource(&ROUTE, "r", &host("*", &of_host));
+        assert_eq!(
+            severity([listener(""), routes, web("")]),
+            expected,
+            "{of_host}"
+        );
+    }
 }
 
 #[test]
