@@ -13,10 +13,16 @@ const WITH_TLS: [&str; 3] = ["tls.", "quic.", "starttls."];
 /// `TransportSocket.typed_config`.
 const TYPED_CONFIG: u32 = 3;
 
+/// The fields of a `CommonTlsContext` with which it verifies the peer: an inline context, SDS, both, and two kinds of provider.
+const VALIDATION: [u32; 5] = [3, 7, 8, 10, 12];
+
 /// The layers of a socket, including those of the sockets that it wraps.
 #[derive(Default)]
 struct Layers {
     has_tls: bool,
+    verifies_peer: bool,
+    /// Whether a layer is a `TypedStruct`, which may verify the peer too.
+    has_unread_json: bool,
     has_proxy_header: bool,
 }
 
@@ -27,7 +33,12 @@ pub(super) fn lost_layer(schema: &Schema, old: &[u8], new: &[u8]) -> Option<Stri
     let (layer, remedy) = if old.has_tls && !new.has_tls {
         (
             "TLS",
-            "put the TLS context into the new socket's `transport_socket`",
+            "put the whole TLS context into the new socket's `transport_socket`",
+        )
+    } else if old.verifies_peer && !new.verifies_peer && !new.has_unread_json {
+        (
+            "check of the peer's certificate",
+            "repeat the validation context in the new socket's TLS context",
         )
     } else if old.has_proxy_header && !new.has_proxy_header {
         (
@@ -58,10 +69,33 @@ fn layers(schema: &Schema, outermost: &[u8]) -> Layers {
             break;
         };
         layers.has_tls |= WITH_TLS.iter().any(|package| socket.starts_with(package));
+        if name == packed_name {
+            layers.verifies_peer |= verifies_peer(socket, content);
+        } else {
+            layers.has_unread_json = true;
+        }
         layers.has_proxy_header |= socket.starts_with("proxy_protocol.");
         next = wrapped_config(schema, packed_name, content);
     }
     layers
+}
+
+fn verifies_peer(socket: &str, content: &[u8]) -> bool {
+    // The numbers that lead to the `CommonTlsContext`.
+    let path: &[u32] = match socket.split('.').next() {
+        Some("tls") => &[1],
+        Some("quic") => &[1, 1],
+        Some("starttls") => &[2, 1],
+        _ => return false,
+    };
+    let mut common = content;
+    for number in path {
+        common = protobuf::repeated(common, *number)
+            .last()
+            .unwrap_or_default();
+    }
+    let is_set = |number| protobuf::repeated(common, number).next().is_some();
+    VALIDATION.into_iter().any(is_set)
 }
 
 /// The `Any` of the socket inside a wrapper. All of Envoy's wrappers use the same name for that field.

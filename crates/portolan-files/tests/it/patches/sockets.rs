@@ -10,6 +10,9 @@ use super::{EXTENSIONS, assert_error, cluster};
 const TLS: &str = "tls.v3.UpstreamTlsContext";
 const PLAIN: &str = "raw_buffer.v3.RawBuffer";
 const TUNNEL: &str = "http_11_proxy.v3.Http11ProxyUpstreamTransport";
+const QUIC: &str = "quic.v3.QuicUpstreamTransport";
+const VERIFIED: &str =
+    "common_tls_context: { validation_context: { trusted_ca: { filename: ca.pem } } }";
 
 fn socket(message: &str, fields: &str) -> String {
     format!(
@@ -50,8 +53,21 @@ fn a_patch_that_drops_the_proxy_header_is_an_error() {
     for before in [cluster(), with_tls()] {
         let before = before.with_proxy_protocol(ProxyProtocolVersion::V2);
         assert_error(
-            before.with_yaml(&socket(TLS, "")),
+            before.with_yaml(&socket(TLS, VERIFIED)),
             &["would drop the socket's PROXY header"],
+        );
+    }
+}
+
+#[test]
+fn a_patch_that_drops_the_check_of_the_peer_is_an_error() {
+    for patch in [
+        socket(TUNNEL, &socket(TLS, "sni: db.example")),
+        socket(QUIC, "upstream_tls_context: {}"),
+    ] {
+        assert_error(
+            with_tls().with_yaml(&patch),
+            &["check of the peer's certificate"],
         );
     }
 }
@@ -60,10 +76,10 @@ fn a_patch_that_drops_the_proxy_header_is_an_error() {
 fn a_socket_is_replaced_if_it_keeps_tls_or_is_cleared_first() {
     let cleared = with_tls().with_yaml("transport_socket: null").unwrap();
     for (before, patch) in [
-        (with_tls(), socket(TUNNEL, &socket(TLS, ""))),
+        (with_tls(), socket(TUNNEL, &socket(TLS, VERIFIED))),
         (
             with_tls(),
-            socket("quic.v3.QuicUpstreamTransport", "upstream_tls_context: {}"),
+            socket(QUIC, &format!("upstream_tls_context: {{ {VERIFIED} }}")),
         ),
         (cleared, socket(PLAIN, "")),
     ] {
