@@ -145,3 +145,62 @@ async fn one_round_of_the_checks_finds_all_invalid_hosts() {
         assert_eq!(rounds.load(Ordering::Relaxed), 2, "case {at}");
     }
 }
+
+/// The name of the listener's RBAC filter.
+const FILTER_NAME: Table<String> = Table::new("filter");
+const INGRESS: Part = Part::new("ingress", |_, model, out| {
+    let name = model.get(FILTER_NAME, "").ok_or("there is no filter")?;
+    let everyone = build::rbac_policy([build::remote_range([0, 0, 0, 0].into(), 0)]);
+    let rbac = build::rbac([("everyone", everyone)]);
+    let manager = build::http_connection_manager("routes").with_filter(name, &rbac);
+    out.add(&build::listener(
+        "http",
+        ADDRESS,
+        [build::http_filter_chain(&manager)],
+    ))?;
+    Ok(())
+});
+
+/// In place of a cluster, this site has the name of the filter for its access rule, or nothing.
+const GUARDED: Part<VirtualHost> = Part::new("guarded", |name, model, _| {
+    model.name_virtual_host(name);
+    let (domain, filter) = model.get(SITES, name).ok_or("there is no such site")?;
+    let staff = build::rbac_policy([build::authenticated("staff")]);
+    let rule = build::rbac_per_route([("staff", staff)]);
+    let host = site(name, domain, "web");
+    if filter.is_empty() {
+        return Ok(host);
+    }
+    Ok(host.with_filter_config(filter, &rule))
+});
+
+#[tokio::test(start_paused = true)]
+async fn only_the_part_that_makes_envoy_ignore_an_access_rule_is_held() {
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        let names = model.keys(SITES, "");
+        let hosts = names.filter_map(|name| model.include_last_good(GUARDED, name).ok());
+        out.add(&build::route_configuration("routes", hosts))?
+            .add(&build::static_cluster("web", [ADDRESS]))?;
+        model.include_last_good(INGRESS, "")?;
+        Ok(())
+    });
+    let plane = ControlPlane::builder(NodeCluster::default(), translator).start();
+    let name_filter = |name: &str| {
+        let name = name.to_owned();
+        plane.edit(|model| model.insert(FILTER_NAME, "", name))
+    };
+    name_filter("rbac").await.unwrap();
+    set(&plane, &[("a", "a", "rbac"), ("b", "b", "rbac")]).await;
+
+    set(&plane, &[("a", "a2", "rbac"), ("b", "b2", "guard")]).await;
+    assert_eq!(served(&plane, "a").domains, ["a2"]);
+    assert_eq!(served(&plane, "b").domains, ["b"]);
+    assert_eq!(plane.part_status(GUARDED, "b").state(), PartState::Failed);
+
+    set(&plane, &[("b", "b", "rbac")]).await;
+    name_filter("other").await.unwrap();
+    set(&plane, &[("c", "c", "")]).await;
+    assert_eq!(served(&plane, "c").domains, ["c"]);
+    assert_eq!(plane.part_status(INGRESS, "").state(), PartState::Failed);
+    assert_ne!(plane.part_status(GUARDED, "a").state(), PartState::Failed);
+}
