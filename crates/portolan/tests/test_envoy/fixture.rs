@@ -3,8 +3,10 @@
 use std::net::SocketAddr;
 
 use portolan::ControlPlaneBuilder;
+use portolan::consistency::Checks;
 use portolan::core::ResourceBuilder;
 use portolan::prelude::*;
+use portolan::resources::EnvoyReferences;
 use portolan::testing::{TestEnvoy, TestEnvoyError};
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::route::v3::Route;
@@ -12,11 +14,13 @@ use portolan::types::envoy::config::route::v3::Route;
 pub(crate) type Model = Vec<ResourceBuilder>;
 pub(crate) type TestResult = Result<(), BoxError>;
 
+/// Its checks only warn, so that invalid resources reach Envoy.
 pub(crate) fn builder() -> ControlPlaneBuilder<Model, NodeCluster> {
     ControlPlane::builder(
         NodeCluster::default(),
         |model: &Model, _: &String, out: &mut SnapshotBuilder| add_all(model.clone(), out),
     )
+    .with_checks(Checks::new(EnvoyReferences::default()))
 }
 
 pub(crate) fn add_all(model: Model, out: &mut SnapshotBuilder) -> TestResult {

@@ -7,7 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan::consistency::Checks;
 use portolan::prelude::*;
+use portolan::resources::EnvoyReferences;
 use portolan::steering::{DiskStore, Steering};
 use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::extensions::filters::http::api_key_auth::v3::ApiKeyAuth;
@@ -73,7 +75,9 @@ async fn stored_nack(
     let steering = Steering::builder().with_disk(DiskStore::open(store.join("db"))?);
     let translate =
         |listener: &Listener, _: &String, out: &mut SnapshotBuilder| out.add(listener).map(drop);
+    let only_warn = Checks::new(EnvoyReferences::default());
     let plane = ControlPlane::builder(NodeId::default(), translate)
+        .with_checks(only_warn)
         .with_steering(steering.with_quarantine().with_quorum(1))
         .start();
     let incoming = Incoming::bind("127.0.0.1:0")?;
