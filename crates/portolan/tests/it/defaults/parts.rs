@@ -161,21 +161,17 @@ const INGRESS: Part = Part::new("ingress", |_, model, out| {
     Ok(())
 });
 
-/// In place of a cluster, this site has the name of the filter for its access rule, or nothing.
+/// In place of a cluster, this site has the name of the filter for its access rule.
 const GUARDED: Part<VirtualHost> = Part::new("guarded", |name, model, _| {
     model.name_virtual_host(name);
     let (domain, filter) = model.get(SITES, name).ok_or("there is no such site")?;
     let staff = build::rbac_policy([build::authenticated("staff")]);
     let rule = build::rbac_per_route([("staff", staff)]);
-    let host = site(name, domain, "web");
-    if filter.is_empty() {
-        return Ok(host);
-    }
-    Ok(host.with_filter_config(filter, &rule))
+    Ok(site(name, domain, "web").with_filter_config(filter, &rule))
 });
 
 #[tokio::test(start_paused = true)]
-async fn only_the_part_that_makes_envoy_ignore_an_access_rule_is_held() {
+async fn an_ignored_access_rule_holds_its_host_and_denies_an_edit_of_the_listener() {
     let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
         let names = model.keys(SITES, "");
         let hosts = names.filter_map(|name| model.include_last_good(GUARDED, name).ok());
@@ -197,10 +193,9 @@ async fn only_the_part_that_makes_envoy_ignore_an_access_rule_is_held() {
     assert_eq!(served(&plane, "b").domains, ["b"]);
     assert_eq!(plane.part_status(GUARDED, "b").state(), PartState::Failed);
 
+    // The hosts are not at fault, so the author of the listener's edit gets the error.
     set(&plane, &[("b", "b", "rbac")]).await;
-    name_filter("other").await.unwrap();
-    set(&plane, &[("c", "c", "")]).await;
-    assert_eq!(served(&plane, "c").domains, ["c"]);
-    assert_eq!(plane.part_status(INGRESS, "").state(), PartState::Failed);
+    let error = name_filter("other").await.unwrap_err().to_string();
+    assert!(error.contains("Envoy ignores the override"), "{error}");
     assert_ne!(plane.part_status(GUARDED, "a").state(), PartState::Failed);
 }
