@@ -123,6 +123,9 @@ impl<H: NodeHash> SnapshotCache<H> {
 
     /// Sets the name of a group on the fleet page, in commands and in stores. Different keys must have different names.
     /// Default: [`group_name`](portolan_core::node_hash::group_name).
+    ///
+    /// A client cannot create a group whose name has more than 16 KiB: its stream gets the status `INVALID_ARGUMENT`. Writers
+    /// are not limited.
     pub fn with_group_names(mut self, name: fn(&H::Key) -> String) -> Self {
         self.group_name = name;
         self

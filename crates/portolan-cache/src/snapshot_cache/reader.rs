@@ -7,6 +7,10 @@ use portolan_core::{Announced, Node, NodeHash, Peer, Source, StreamError, Stream
 use super::store::Store;
 use super::view::GroupView;
 
+/// The maximum length of the name of a group that a client creates, in bytes. The cache, the status and the stores each keep the name
+/// after the client has left. A name can combine several fields of a node, whose ID alone may have 2,048 bytes.
+const MAX_GROUP_NAME: usize = 16 * 1024;
+
 /// The reader of a [`SnapshotCache`](super::SnapshotCache), which implements [`Source`] for servers. Clones share the
 /// cache.
 pub struct SnapshotCacheReader<H: NodeHash> {
@@ -36,17 +40,29 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
         waker: Waker,
     ) -> Result<(H::Key, Box<dyn View>), StreamError> {
         let key = self.node_hash.key(node, peer)?;
+        if self.store.groups().get(&key).is_none() {
+            self.check_new_group(&key)?;
+        }
+        let (group, place) = self.store.join(&key, node, peer, waker);
+        let view = GroupView::new(Arc::clone(&self.store), group, place);
+        Ok((key, Box::new(view)))
+    }
+
+    fn check_new_group(&self, key: &H::Key) -> Result<(), StreamError> {
         let groups = self.store.groups();
         if let Some(max) = self.max_groups
-            && groups.get(&key).is_none()
             && groups.len() >= max
         {
             let reason = format!("the server has reached its limit of {max} node groups");
             return Err(StreamError::new(StreamErrorKind::Exhausted, reason));
         }
-        let (group, place) = self.store.join(&key, node, peer, waker);
-        let view = GroupView::new(Arc::clone(&self.store), group, place);
-        Ok((key, Box::new(view)))
+        let len = groups.name(key).len();
+        if len > MAX_GROUP_NAME {
+            return Err(StreamError::invalid(format!(
+                "the name of the node group has {len} bytes, which exceeds the limit of {MAX_GROUP_NAME}"
+            )));
+        }
+        Ok(())
     }
 }
 
@@ -54,7 +70,8 @@ impl<H: NodeHash> Source for SnapshotCacheReader<H> {
     /// Opens a view of the node's group. A node can have several streams.
     ///
     /// # Errors
-    /// Returns the error of the [`NodeHash`], or one for [too many groups](super::SnapshotCache::with_max_groups).
+    /// Returns the error of the [`NodeHash`], or one for [too many groups](super::SnapshotCache::with_max_groups) or for a
+    /// [long group name](super::SnapshotCache::with_group_names).
     fn open(
         &self,
         node: &Arc<Node>,

@@ -205,3 +205,19 @@ fn at_the_limit_of_groups_only_streams_of_existing_groups_open() {
     drop(streams);
     Stream::open(&reader, "b");
 }
+
+#[test]
+fn a_client_cannot_create_a_group_with_a_long_name() {
+    let (writer, reader) = cache();
+    let longest = "x".repeat(16 * 1024);
+    let _admitted = Stream::open(&reader, &longest);
+
+    let too_long = format!("{longest}x");
+    let opened = reader.open(&node(&too_long), &Peer::unknown(), Waker::noop().clone());
+    let error = opened.map(drop).unwrap_err();
+    assert!(error.reason().contains("16385 bytes"), "{error}");
+    assert_eq!(writer.groups(), [longest]);
+
+    let _ = writer.set(&too_long, snapshot("1"));
+    assert_eq!(Stream::open(&reader, &too_long).body().unwrap(), "1");
+}
