@@ -10,6 +10,8 @@ mod memory;
 #[cfg(feature = "disk")]
 mod moving;
 mod records;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use self::archive_store::{ArchiveStore, Cause, Receipt, Removal, Save};
 pub use self::decision_store::{DecisionStore, StoreError, StoreFuture};
