@@ -106,7 +106,9 @@ fn check_values(raw: &[u8]) -> Result<(), RequestError> {
             let Some(inner) = part.field(number) else {
                 continue;
             };
-            count += usize::from(matches!(inner, ValueHolder::Value | ValueHolder::Text));
+            // An entry counts instead of its value, because the decoder adds a missing value.
+            let is_element = matches!(part, ValueHolder::Struct | ValueHolder::List);
+            count += usize::from(is_element || inner == ValueHolder::Text);
             if count > MAX_VALUES {
                 return Err(RequestError::TooManyNodeValues { max: MAX_VALUES });
             }
@@ -327,6 +329,24 @@ mod tests {
         };
         assert_eq!(parse(features(MAX_VALUES)), Ok(()));
         assert_eq!(parse(features(MAX_VALUES + 1)), too_many);
+    }
+
+    #[test]
+    fn metadata_keys_without_values_count_for_the_limit() {
+        let parse = |len: usize| {
+            // prost leaves out an empty value.
+            let fields = (0..len).map(|key| (key.to_string(), Value { kind: None }));
+            let node = core::Node {
+                metadata: Some(Struct {
+                    fields: fields.collect(),
+                }),
+                ..core::Node::default()
+            };
+            parse_node(node.encode_to_vec().into(), MAX).map(drop)
+        };
+        assert_eq!(parse(MAX_VALUES), Ok(()));
+        let too_many = RequestError::TooManyNodeValues { max: MAX_VALUES };
+        assert_eq!(parse(MAX_VALUES + 1), Err(too_many));
     }
 
     #[test]
