@@ -34,34 +34,59 @@ impl Cycles {
     }
 }
 
-/// The clusters that `start` contains and that contain `start`, directly or through others. Includes `start`. `None` if
-/// it is not in a cycle.
-pub(crate) fn cycle_of(
-    start: &Name,
+/// The cycles that the clusters `starts` are in or contain, by Kosaraju's algorithm. It visits each cluster twice.
+pub(crate) fn cycles_from(
+    starts: &BTreeSet<Name>,
     snapshot: &Snapshot,
     references: &dyn References,
-) -> Option<BTreeSet<Name>> {
-    let mut holders: BTreeMap<Name, Vec<Name>> = BTreeMap::new();
-    let mut ahead = vec![start.clone()];
-    let mut reached = BTreeSet::from([start.clone()]);
-    while let Some(from) = ahead.pop() {
-        for member in members(&from, snapshot, references).map(Reference::name) {
-            holders
-                .entry(member.clone())
-                .or_default()
-                .push(from.clone());
-            if reached.insert(member.clone()) {
-                ahead.push(member.clone());
+) -> Vec<BTreeSet<Name>> {
+    let members_of = |name: &Name| members(name, snapshot, references).map(Reference::name);
+    let mut holders = BTreeMap::<&Name, Vec<&Name>>::new();
+    let mut unassigned = BTreeSet::new();
+    // The clusters in the order in which a depth-first search leaves them.
+    let mut finished = Vec::new();
+    for start in starts {
+        if members_of(start).next().is_none() || !unassigned.insert(start) {
+            continue;
+        }
+        let mut path = vec![(start, members_of(start))];
+        while let Some((holder, rest)) = path.last_mut() {
+            let holder = *holder;
+            let Some(member) = rest.next() else {
+                finished.push(holder);
+                path.pop();
+                continue;
+            };
+            holders.entry(member).or_default().push(holder);
+            if unassigned.insert(member) {
+                path.push((member, members_of(member)));
             }
         }
     }
-    let mut cycle = BTreeSet::new();
-    let mut ahead = vec![start];
-    while let Some(to) = ahead.pop() {
-        let holders = holders.get(to).into_iter().flatten();
-        ahead.extend(holders.filter(|holder| cycle.insert((*holder).clone())));
+    let mut cycles = Vec::new();
+    for last in finished.into_iter().rev() {
+        if !unassigned.contains(last) {
+            continue;
+        }
+        // Of the clusters that remain, only those of its own cycle contain this one.
+        let mut cycle = BTreeSet::new();
+        let mut ahead = vec![last];
+        while let Some(member) = ahead.pop() {
+            for &holder in holders.get(member).into_iter().flatten() {
+                if unassigned.contains(holder) && cycle.insert(holder.clone()) {
+                    ahead.push(holder);
+                }
+            }
+        }
+        unassigned.remove(last);
+        for member in &cycle {
+            unassigned.remove(member);
+        }
+        if !cycle.is_empty() {
+            cycles.push(cycle);
+        }
     }
-    (!cycle.is_empty()).then_some(cycle)
+    cycles
 }
 
 /// The shortest path from a cluster back to itself, without the repeated end.

@@ -29,6 +29,21 @@ fn a_cycle_of_aggregate_clusters_is_reported_once() {
 }
 
 #[test]
+fn cycles_that_contain_each_other_in_one_direction_are_reported_separately() {
+    let linked = snapshot([
+        aggregate("a", r#""b""#),
+        aggregate("b", r#""a", "between""#),
+        aggregate("between", r#""d""#),
+        aggregate("c", r#""d""#),
+        aggregate("d", r#""c", "e""#),
+        aggregate("e", r#""e""#),
+    ]);
+    let report = checks().check(&linked);
+    let names = Vec::from_iter(report.findings().iter().map(|found| found.name().as_str()));
+    assert_eq!(names, ["a", "c", "e"]);
+}
+
+#[test]
 fn a_cluster_that_mirrors_requests_to_itself_is_not_a_cycle() {
     let mirror = resource(
         &CLUSTER,
