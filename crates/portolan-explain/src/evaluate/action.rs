@@ -27,8 +27,8 @@ use crate::request::split_port;
 
 impl Way<'_> {
     pub(super) fn act(&mut self, routed: &Routed<'_>) {
-        let route = &routed.host.routes[routed.at];
-        let host = &routed.host.config;
+        let route = &routed.host.routes()[routed.at];
+        let host = routed.host.config();
         let table = &routed.table.config;
         self.out.route = named(&route.name);
         if self.detail == Detail::Settings {
@@ -95,7 +95,7 @@ impl Way<'_> {
     }
 
     fn forward(&mut self, routed: &Routed<'_>, action: &RouteAction) {
-        let route = &routed.host.routes[routed.at];
+        let route = &routed.host.routes()[routed.at];
         let code = usize::try_from(action.cluster_not_found_response_code).ok();
         let mut if_missing = code.and_then(|at| [503, 404, 500].get(at).copied());
         if self.detail == Detail::Settings {
@@ -191,7 +191,7 @@ impl Way<'_> {
     }
 
     fn rewritten_authority(&self, routed: &Routed<'_>, action: &RouteAction) -> Option<String> {
-        let route = &routed.host.routes[routed.at];
+        let route = &routed.host.routes()[routed.at];
         if weighted(route).any(|cluster| cluster.host_rewrite_specifier.is_some()) {
             return None;
         }
@@ -203,7 +203,7 @@ impl Way<'_> {
             }
             Some(HostRewriteSpecifier::HostRewriteHeader(name)) => {
                 // Filters and header mutations run first, and can set the header.
-                let host = &routed.host.config;
+                let host = routed.host.config();
                 let table = &routed.table.config;
                 let added = [
                     &route.request_headers_to_add,
@@ -318,8 +318,8 @@ fn replace_prefix(routed: &Routed<'_>, replacement: &str) -> String {
 
 /// The formats and extensions of the route, its virtual host and its route configuration.
 fn readers_in_routes(routed: &Routed<'_>) -> Vec<OpaqueReader> {
-    let route = routed.host.routes[routed.at].encode_to_vec();
-    let host = routed.host.config.encode_to_vec();
+    let route = routed.host.routes()[routed.at].encode_to_vec();
+    let host = routed.host.config().encode_to_vec();
     let table = routed.table.config.encode_to_vec();
     let find = |type_url: &str, body: &[u8], owner: &str| {
         OpaqueReader::find(type_url, body, owner, Stage::BeforeRouter)

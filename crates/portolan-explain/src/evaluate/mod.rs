@@ -10,27 +10,24 @@ mod settings;
 mod way;
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use portolan_core::internal::lock;
-use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Snapshot};
 use portolan_resources::reflect::with_typed_structs_converted;
-use portolan_types::envoy::config::route::v3::RouteConfiguration;
-use prost::Message as _;
 
 pub(crate) use self::arrival::{Arrival, ListenerChoice};
 pub(crate) use self::settings::rewrites_of;
 use self::way::Way;
 pub(crate) use self::way::{Detail, harmless_flag, remedy};
 use crate::budget::{Budget, CompiledBytes, STEPS_OF_A_REQUEST};
-use crate::model::FieldPlace;
 use crate::model::listener::ListenerModel;
 use crate::model::listener_index::ListenerIndex;
 use crate::model::manager::RouteSource;
 use crate::model::readers::OpaqueReader;
 use crate::model::table::RouteTable;
-use crate::plan::ROUTING;
+use crate::plan::{ROUTING, have_same};
 use crate::{Explanation, HttpRequest};
 
 /// Computes what Envoy does with requests while it has a snapshot. Keep it for several requests, because it decodes
@@ -39,9 +36,9 @@ use crate::{Explanation, HttpRequest};
 pub struct Evaluator {
     /// Its listeners, routes and filters have no `TypedStruct` of a known type.
     pub(crate) snapshot: Snapshot,
-    pub(crate) listeners: Vec<ListenerModel>,
+    pub(crate) listeners: Arc<[ListenerModel]>,
     pub(crate) listener_index: ListenerIndex,
-    tables: HashMap<String, OnceLock<Option<RouteTable>>>,
+    tables: HashMap<String, Arc<OnceLock<Option<RouteTable>>>>,
     /// Those of the clusters that a comparison has reached.
     cluster_readers: Mutex<HashMap<String, Vec<OpaqueReader>>>,
     /// The one that sees the most, among those of all clusters.
@@ -55,20 +52,41 @@ impl Evaluator {
     /// An evaluator for a snapshot that Envoy ACKs. It does not find invalid resources.
     #[must_use]
     pub fn new(snapshot: &Snapshot) -> Self {
+        Self::reusing(snapshot, None)
+    }
+
+    /// Like `new`, but shares the decoded listeners and route configurations that are equal in the snapshot of `other`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reusing(snapshot: &Snapshot, other: Option<&Self>) -> Self {
         let snapshot = &converted(snapshot);
-        let all = |url| snapshot.set(url).into_iter().flat_map(|set| set.iter());
-        let listeners = LISTENER;
-        let routes = ROUTE;
-        let listeners: Vec<_> = all(&listeners)
-            .map(|listener| ListenerModel::new(listener, snapshot))
-            .collect();
+        let all = |url| snapshot.set(&url).into_iter().flat_map(|set| set.iter());
+        let with_same =
+            |urls: &[_]| other.filter(|other| have_same(&other.snapshot, snapshot, urls));
+        // A listener has only the names of its route configurations.
+        let in_listeners = Vec::from_iter(ROUTING.into_iter().filter(|url| *url != ROUTE));
+        let listeners: Arc<[_]> = match with_same(&in_listeners) {
+            Some(other) => Arc::clone(&other.listeners),
+            None => all(LISTENER)
+                .map(|listener| ListenerModel::new(listener, snapshot))
+                .collect(),
+        };
+        let with_same_hosts = with_same(&[VIRTUAL_HOST]);
+        let mut tables = HashMap::new();
+        for table in all(ROUTE) {
+            let name = table.name();
+            let with_same_table = with_same_hosts.filter(|other| {
+                let known = other.snapshot.lookup(&ROUTE, name).present();
+                known.is_some_and(|known| known.same_content(table))
+            });
+            let shared = with_same_table.and_then(|other| other.tables.get(name.as_str()));
+            tables.insert(name.to_string(), shared.cloned().unwrap_or_default());
+        }
         Self {
             snapshot: snapshot.clone(),
             listener_index: ListenerIndex::new(&listeners),
             listeners,
-            tables: all(&routes)
-                .map(|table| (table.name().to_string(), OnceLock::new()))
-                .collect(),
+            tables,
             cluster_readers: Mutex::default(),
             widest_reader: OnceLock::new(),
             external_clusters: BTreeSet::new(),
@@ -134,12 +152,7 @@ impl Evaluator {
         };
         let decode = || {
             let resource = self.snapshot.lookup(&ROUTE, &name).present()?;
-            let config = RouteConfiguration::decode(resource.body()).ok()?;
-            Some(RouteTable::new(
-                config,
-                FieldPlace::of(resource),
-                &self.snapshot,
-            ))
+            RouteTable::decode(resource, &self.snapshot)
         };
         self.tables.get(&*name)?.get_or_init(decode).as_ref()
     }

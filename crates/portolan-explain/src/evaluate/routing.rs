@@ -102,8 +102,8 @@ impl<'a> Way<'a> {
             self.out.inputs.routes_of_host = host.serving_routes;
         }
         self.coded_step(StepCode::VirtualHost, &host.name, Some(&host.place));
-        if host.config.require_tls() != TlsRequirementType::None && request.scheme != "https" {
-            if host.config.require_tls() == TlsRequirementType::ExternalOnly {
+        if host.config().require_tls() != TlsRequirementType::None && request.scheme != "https" {
+            if host.config().require_tls() == TlsRequirementType::ExternalOnly {
                 self.doubt("require_tls depends on the client's address");
             }
             if self.run_filters(manager, request, &[Alternative::default()]) == Passage::Answered {
@@ -117,7 +117,7 @@ impl<'a> Way<'a> {
             ));
             return;
         }
-        if host.config.matcher.is_some() {
+        if host.config().matcher.is_some() {
             return self.doubt("the evaluator does not model the matcher of a virtual host");
         }
         self.find_route(manager, request, table, host);

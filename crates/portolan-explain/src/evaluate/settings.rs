@@ -13,8 +13,8 @@ use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 pub(super) fn of(routed: &Routed<'_>) -> UnmodelledFields {
     let mut settings = routed.table.settings.clone();
-    add_route(&mut settings, routed.host.routes[routed.at].clone());
-    add_host(&mut settings, routed.host.config.clone());
+    add_route(&mut settings, routed.host.routes()[routed.at].clone());
+    add_host(&mut settings, routed.host.config().clone());
     add_other_overrides(&mut settings, routed);
     settings
 }
@@ -122,11 +122,11 @@ fn add_host(settings: &mut UnmodelledFields, mut host: VirtualHost) {
 
 /// The overrides for filters that are not in `http_filters`, such as those of an upgrade or of a cluster.
 fn add_other_overrides(settings: &mut UnmodelledFields, routed: &Routed<'_>) {
-    let route = &routed.host.routes[routed.at];
+    let route = &routed.host.routes()[routed.at];
     let of_clusters = weighted(route).map(|cluster| &cluster.typed_per_filter_config);
     let levels = of_clusters.chain([
         &route.typed_per_filter_config,
-        &routed.host.config.typed_per_filter_config,
+        &routed.host.config().typed_per_filter_config,
         &routed.table.config.typed_per_filter_config,
     ]);
     let mut others = Vec::new();

@@ -13,6 +13,7 @@
 //! | `table.rs`, `vhds.rs` | the virtual hosts by domain and their routes, and the hosts from VHDS |
 //! | `rule.rs` | the `match` of a route, as conditions that hold, fail or are unknown |
 //! | `text.rs`, `regex.rs` | the tests of one text, and the syntax of RE2 |
+//! | `literals.rs`, `outline.rs` | the routes by a text that their requests contain, and such texts in a regular expression |
 //! | `filters.rs` | the HTTP filters that run for a route, and those that can change it |
 //! | `health_check.rs` | the filter that answers some requests before the router |
 //!
@@ -37,8 +38,10 @@ pub(crate) mod health_check;
 pub(crate) mod intake;
 pub(crate) mod listener;
 pub(crate) mod listener_index;
+pub(crate) mod literals;
 pub(crate) mod manager;
 pub(crate) mod opaque;
+pub(crate) mod outline;
 pub(crate) mod path;
 pub(crate) mod readers;
 pub(crate) mod regex;

@@ -9,6 +9,7 @@ use regex_syntax::ast::{self, AssertionKind, Ast, ClassSetItem};
 use regex_syntax::hir::translate::TranslatorBuilder;
 use regex_syntax::hir::{Hir, Look};
 
+use super::outline::Outline;
 use crate::budget::Budget;
 
 const MAX_SOURCE_BYTES: usize = 16 * 1024;
@@ -21,6 +22,7 @@ const MAX_REPLACED_BYTES: usize = 64 * 1024;
 pub(crate) struct Re2 {
     source: String,
     compiled: OnceLock<Option<PikeVM>>,
+    outline: OnceLock<Outline>,
 }
 
 impl Re2 {
@@ -29,11 +31,23 @@ impl Re2 {
         Self {
             source: source.into(),
             compiled: OnceLock::new(),
+            outline: OnceLock::new(),
         }
     }
 
     pub(crate) fn source(&self) -> &str {
         &self.source
+    }
+
+    /// Empty for an expression that cannot be read.
+    pub(crate) fn outline(&self) -> &Outline {
+        let read = || {
+            parse(&self.source)
+                .as_ref()
+                .map(Outline::of)
+                .unwrap_or_default()
+        };
+        self.outline.get_or_init(read)
     }
 
     pub(crate) fn automaton(&self, budget: &Budget) -> Option<NFA> {
@@ -140,14 +154,18 @@ fn charge(machine: &PikeVM, len: usize, budget: &Budget) -> Option<()> {
         .then_some(())
 }
 
-pub(crate) fn compile(source: &str, is_whole: bool, budget: &Budget) -> Option<NFA> {
+fn parse(source: &str) -> Option<Hir> {
     if source.len() > MAX_SOURCE_BYTES || !source.is_ascii() {
         return None;
     }
     let tree = ast::parse::Parser::new().parse(source).ok()?;
     ast::visit(&tree, CommonSyntax(source)).ok()?;
     let mut translator = TranslatorBuilder::new().unicode(false).utf8(false).build();
-    let mut hir = translator.translate(source, &tree).ok()?;
+    translator.translate(source, &tree).ok()
+}
+
+pub(crate) fn compile(source: &str, is_whole: bool, budget: &Budget) -> Option<NFA> {
+    let mut hir = parse(source)?;
     if is_whole {
         hir = Hir::concat(vec![Hir::look(Look::Start), hir, Hir::look(Look::End)]);
     }

@@ -216,6 +216,19 @@ impl Clause {
         }
     }
 
+    /// The clause holds only if the subject has a value with each of these texts, in any case. The empty text stands for any value.
+    pub(crate) fn required_texts(&self) -> Vec<&[u8]> {
+        if self.is_inverted {
+            return Vec::new();
+        }
+        let mut texts = self.test.literals();
+        texts.retain(|text| !text.is_empty());
+        if self.if_missing != IfMissing::IsEmpty {
+            texts.push(b"");
+        }
+        texts
+    }
+
     /// The test passes if one of the values of a repeated header passes it.
     pub(crate) fn holds(&self, values: &[impl AsRef<[u8]>], budget: &Budget) -> Option<bool> {
         budget.spend(10);

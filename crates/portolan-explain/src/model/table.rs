@@ -1,19 +1,29 @@
 //! A route configuration: its virtual hosts by domain, and their routes by the start of the path.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem::take;
 use std::ops::Bound;
 use std::sync::OnceLock;
 
-use portolan_core::Snapshot;
+use portolan_core::internal::protobuf::{Value, fields};
+use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::route::v3::route::Action;
-use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
+use portolan_types::envoy::config::route::v3::{
+    Route, RouteConfiguration, RouteMatch, VirtualHost,
+};
+use prost::Message as _;
+use prost::bytes::Bytes;
 
 use super::FieldPlace;
+use super::literals::LiteralIndex;
 use super::rule::RouteRule;
 use super::unmodelled::{UnmodelledFields, name_fields};
 use super::vhds::{HostOrigin, add_discovered};
 use crate::request::split_port;
+
+/// `RouteConfiguration.virtual_hosts`.
+const VIRTUAL_HOSTS: u32 = 2;
 
 #[derive(Debug)]
 pub(crate) struct RouteTable {
@@ -34,15 +44,25 @@ pub(crate) struct RouteTable {
 pub(crate) struct HostRoutes {
     pub(crate) name: String,
     pub(crate) domains: Vec<String>,
-    pub(crate) routes: Vec<Route>,
-    /// Without the three fields above.
-    pub(crate) config: VirtualHost,
     pub(crate) place: FieldPlace,
     pub(crate) origin: HostOrigin,
     pub(crate) ignores_parameters: bool,
     /// The number of routes that answer with no error.
     pub(crate) serving_routes: usize,
-    rules: OnceLock<RuleIndex>,
+    pub(crate) route_count: usize,
+    has_redirect_predicate: bool,
+    /// `None` for a host in a listener, which is decoded with it.
+    encoded: Option<Bytes>,
+    /// A decoded route takes about a hundred times the memory of its bytes, so only the hosts that a request meets keep theirs.
+    content: OnceLock<Box<HostContent>>,
+    rules: OnceLock<Box<RuleIndex>>,
+}
+
+#[derive(Debug)]
+struct HostContent {
+    routes: Vec<Route>,
+    /// Without the name, the domains and the routes.
+    config: VirtualHost,
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +72,7 @@ pub(crate) struct RuleIndex {
     /// The routes by the literal start of their path, in lower case.
     by_start: BTreeMap<Vec<u8>, Vec<usize>>,
     lengths: BTreeSet<usize>,
+    literals: OnceLock<LiteralIndex>,
 }
 
 impl RouteTable {
@@ -61,20 +82,50 @@ impl RouteTable {
         place: FieldPlace,
         snapshot: &Snapshot,
     ) -> Self {
-        let name = take(&mut config.name);
         let ignores_parameters = config.ignore_path_parameters_in_path_matching;
         let mut hosts = Vec::new();
         for (at, host) in take(&mut config.virtual_hosts).into_iter().enumerate() {
             let place = place.field(format_args!("virtual_hosts[{at}]"));
             hosts.push(HostRoutes::new(host, place, ignores_parameters));
         }
+        Self::with_hosts(config, hosts, place, snapshot)
+    }
+
+    /// The same for a resource, whose hosts are decoded one at a time. `None` if it is malformed.
+    pub(crate) fn decode(resource: &Resource, snapshot: &Snapshot) -> Option<Self> {
+        let body = resource.body();
+        let mut settings = Vec::new();
+        let mut encoded_hosts = Vec::new();
+        for field in fields(&body).encoded() {
+            match field.ok()? {
+                (VIRTUAL_HOSTS, Value::Bytes(host), _) => encoded_hosts.push(body.slice_ref(host)),
+                (_, _, encoded) => settings.extend_from_slice(encoded),
+            }
+        }
+        let config = RouteConfiguration::decode(&*settings).ok()?;
+        let ignores_parameters = config.ignore_path_parameters_in_path_matching;
+        let place = FieldPlace::of(resource);
+        let mut hosts = Vec::with_capacity(encoded_hosts.len());
+        for (at, host) in encoded_hosts.into_iter().enumerate() {
+            let place = place.field(format_args!("virtual_hosts[{at}]"));
+            hosts.push(HostRoutes::decode(host, place, ignores_parameters)?);
+        }
+        Some(Self::with_hosts(config, hosts, place, snapshot))
+    }
+
+    fn with_hosts(
+        mut config: RouteConfiguration,
+        mut hosts: Vec<HostRoutes>,
+        place: FieldPlace,
+        snapshot: &Snapshot,
+    ) -> Self {
+        let name = take(&mut config.name);
         if config.vhds.is_some() {
             add_discovered(&mut hosts, &name, &config, &place, snapshot);
         }
-        let mut routes = hosts.iter().flat_map(|host| &host.routes);
         let mut table = Self {
             settings: settings_of(&config),
-            has_redirect_predicate: routes.any(has_redirect_predicate),
+            has_redirect_predicate: hosts.iter().any(|host| host.has_redirect_predicate),
             config,
             place,
             hosts,
@@ -151,18 +202,16 @@ fn settings_of(config: &RouteConfiguration) -> UnmodelledFields {
 }
 
 impl HostRoutes {
-    pub(crate) fn new(
-        mut config: VirtualHost,
-        place: FieldPlace,
-        ignores_parameters: bool,
-    ) -> Self {
+    fn new(mut config: VirtualHost, place: FieldPlace, ignores_parameters: bool) -> Self {
         let denies = |route: &Route| matches!(&route.action, Some(Action::DirectResponse(own)) if own.status >= 400);
         Self {
             serving_routes: config.routes.iter().filter(|route| !denies(route)).count(),
+            route_count: config.routes.len(),
+            has_redirect_predicate: config.routes.iter().any(has_redirect_predicate),
             name: take(&mut config.name),
             domains: take(&mut config.domains),
-            routes: take(&mut config.routes),
-            config,
+            encoded: None,
+            content: OnceLock::from(HostContent::of(config)),
             place,
             origin: HostOrigin::Inline,
             ignores_parameters,
@@ -170,32 +219,60 @@ impl HostRoutes {
         }
     }
 
-    pub(crate) fn index(&self) -> &RuleIndex {
-        self.rules.get_or_init(|| {
-            let mut index = RuleIndex::default();
-            let nothing = Default::default();
-            for (at, route) in self.routes.iter().enumerate() {
-                let matcher = route.r#match.as_ref().unwrap_or(&nothing);
-                let rule = RouteRule::new(matcher, self.ignores_parameters);
-                let start = rule.path().literal_start().to_ascii_lowercase();
-                index.lengths.insert(start.len());
-                index
-                    .by_start
-                    .entry(start.into_bytes())
-                    .or_default()
-                    .push(at);
-                index.rules.push(rule);
-            }
-            index
+    /// `None` if the host is malformed.
+    pub(super) fn decode(
+        encoded: Bytes,
+        place: FieldPlace,
+        ignores_parameters: bool,
+    ) -> Option<Self> {
+        let config = VirtualHost::decode(encoded.clone()).ok()?;
+        Some(Self {
+            encoded: Some(encoded),
+            content: OnceLock::new(),
+            ..Self::new(config, place, ignores_parameters)
         })
     }
 
-    /// The name of a route, or else its position.
-    pub(crate) fn title(&self, at: usize) -> String {
-        match self.routes[at].name.as_str() {
-            "" => format!("routes[{at}]"),
-            name => name.to_owned(),
+    pub(crate) fn routes(&self) -> &[Route] {
+        &self.content().routes
+    }
+
+    /// Without the name, the domains and the routes.
+    pub(crate) fn config(&self) -> &VirtualHost {
+        &self.content().config
+    }
+
+    /// False can also mean that the bytes are unknown.
+    pub(crate) fn has_bytes_of(&self, other: &Self) -> bool {
+        self.encoded.is_some() && self.encoded == other.encoded
+    }
+
+    /// Whether a route fits. The search does not keep the decoded routes.
+    pub(crate) fn has_route(&self, fits: impl Fn(&Route) -> bool) -> bool {
+        match self.content.get() {
+            Some(content) => content.routes.iter().any(fits),
+            None => self.decode_content().routes.iter().any(fits),
         }
+    }
+
+    fn content(&self) -> &HostContent {
+        self.content.get_or_init(|| self.decode_content())
+    }
+
+    fn decode_content(&self) -> Box<HostContent> {
+        let encoded = self.encoded.clone().unwrap_or_default();
+        HostContent::of(VirtualHost::decode(encoded).expect("these bytes were decoded before"))
+    }
+
+    pub(crate) fn index(&self) -> &RuleIndex {
+        self.rules.get_or_init(|| {
+            let matchers = self.routes().iter().map(|route| route.r#match.as_ref());
+            Box::new(RuleIndex::new(matchers, self.ignores_parameters))
+        })
+    }
+
+    pub(crate) fn title(&self, at: usize) -> String {
+        route_title(&self.routes()[at].name, at)
     }
 
     pub(crate) fn place_of(&self, at: usize) -> FieldPlace {
@@ -203,7 +280,50 @@ impl HostRoutes {
     }
 }
 
+impl HostContent {
+    fn of(mut config: VirtualHost) -> Box<Self> {
+        config.name.clear();
+        config.domains.clear();
+        let routes = take(&mut config.routes);
+        Box::new(Self { routes, config })
+    }
+}
+
+/// The name of a route, or else its position.
+pub(crate) fn route_title(name: &str, at: usize) -> String {
+    match name {
+        "" => format!("routes[{at}]"),
+        name => name.to_owned(),
+    }
+}
+
 impl RuleIndex {
+    pub(crate) fn new(
+        matchers: impl Iterator<Item = Option<impl Borrow<RouteMatch>>>,
+        ignores_parameters: bool,
+    ) -> Self {
+        let mut index = Self::default();
+        let nothing = RouteMatch::default();
+        for (at, matcher) in matchers.enumerate() {
+            let matcher = matcher.as_ref().map_or(&nothing, Borrow::borrow);
+            let rule = RouteRule::new(matcher, ignores_parameters);
+            let start = rule.path().literal_start().to_ascii_lowercase();
+            index.lengths.insert(start.len());
+            index
+                .by_start
+                .entry(start.into_bytes())
+                .or_default()
+                .push(at);
+            index.rules.push(rule);
+        }
+        index
+    }
+
+    /// Tells routes apart whose paths start alike. The first call parses all regular expressions.
+    pub(crate) fn literals(&self) -> &LiteralIndex {
+        self.literals.get_or_init(|| LiteralIndex::new(&self.rules))
+    }
+
     /// The routes that can match one of these paths, in their order.
     pub(crate) fn candidates(&self, paths: &[&[u8]]) -> Vec<usize> {
         let mut found = Vec::new();

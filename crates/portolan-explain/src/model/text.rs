@@ -112,6 +112,28 @@ impl TextTest {
         }
     }
 
+    /// Texts that each passing value contains, in any case.
+    pub(crate) fn literals(&self) -> Vec<&[u8]> {
+        match self {
+            Self::Literal { text, .. } => vec![text.as_bytes()],
+            Self::Regex(regex) | Self::Template(_, regex) => {
+                regex.outline().literals.iter().map(Vec::as_slice).collect()
+            }
+            Self::Any | Self::Range(..) | Self::Custom => Vec::new(),
+        }
+    }
+
+    /// A value that probably passes.
+    pub(crate) fn example(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::Any => Some(b"x".to_vec()),
+            Self::Literal { text, .. } => Some(text.as_bytes().to_vec()),
+            Self::Regex(regex) | Self::Template(_, regex) => regex.outline().example.clone(),
+            Self::Range(start, _) => Some(start.to_string().into_bytes()),
+            Self::Custom => None,
+        }
+    }
+
     /// The automaton that accepts the passing values, if the test has one.
     pub(crate) fn automaton(&self, budget: &Budget) -> Option<NFA> {
         let (text, at, ignores_case) = match self {

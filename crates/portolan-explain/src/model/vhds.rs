@@ -5,8 +5,7 @@ use std::collections::HashMap;
 use portolan_core::Snapshot;
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
-use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
-use prost::Message as _;
+use portolan_types::envoy::config::route::v3::RouteConfiguration;
 
 use super::FieldPlace;
 use super::table::{HostRoutes, RouteTable};
@@ -57,10 +56,10 @@ pub(super) fn add_discovered(
         if routes != Some(name) {
             continue;
         }
-        let Ok(message) = VirtualHost::decode(resource.body()) else {
+        let place = FieldPlace::of(resource);
+        let Some(mut host) = HostRoutes::decode(resource.body(), place, ignores_parameters) else {
             continue;
         };
-        let mut host = HostRoutes::new(message, FieldPlace::of(resource), ignores_parameters);
         if is_subscribed && !resource.on_demand() {
             host.origin = HostOrigin::AlwaysSent;
             hosts.push(host);

@@ -280,7 +280,7 @@ impl<'a> ImpactSearch<'a> {
 /// the listeners that it can meet.
 fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerModel>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    for listener in sides.into_iter().flat_map(|side| &side.listeners) {
+    for listener in sides.into_iter().flat_map(|side| side.listeners.iter()) {
         let mut own = BTreeSet::new();
         let matched_ports = listener
             .chains

@@ -205,7 +205,7 @@ impl<'a> ImpactSearch<'a> {
             let positions = host_positions(authority, port, managers, tables);
             *verdicts.entry(positions).or_insert_with(|| {
                 let hosts = [0, 1].map(|at| Some(&tables[at]?.hosts[positions[at]?]));
-                let routes: usize = hosts.iter().flatten().map(|host| host.routes.len()).sum();
+                let routes: usize = hosts.iter().flatten().map(|host| host.route_count).sum();
                 self.budget.spend(routes * 100);
                 !self.is_unchanged_host(hosts)
             })

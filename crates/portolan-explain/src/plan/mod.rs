@@ -190,7 +190,7 @@ pub fn keeps_all_outcomes(previous: Option<&Snapshot>, next: &Snapshot) -> bool 
     })
 }
 
-fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {
+pub(crate) fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {
     let nothing = ResourceSet::empty();
     urls.iter().all(|url| {
         old.set(url)

@@ -46,11 +46,11 @@ impl ImpactSearch<'_> {
     pub(super) fn compare_hosts(&mut self, pair: &HostPair<'_>) {
         let [old, new] = pair
             .hosts
-            .map(|side| side.map(|host| (&host.name, &host.config)));
+            .map(|side| side.map(|host| (&host.name, host.config())));
         let is_same_host = pair.is_same_above && old == new;
         let routes = pair
             .hosts
-            .map(|side| side.map_or(&[][..], |host| &host.routes));
+            .map(|side| side.map_or(&[][..], HostRoutes::routes));
         let is_unchanged = |old: &Route, new: &Route| {
             is_same_host && old == new && !self.uses_changed_cluster(new)
         };
@@ -113,9 +113,16 @@ impl ImpactSearch<'_> {
 
     /// Whether these virtual hosts treat all requests alike, if all that precedes them is equal.
     pub(super) fn is_unchanged_host(&self, hosts: [Option<&HostRoutes>; 2]) -> bool {
+        if let [Some(old), Some(new)] = hosts
+            && old.has_bytes_of(new)
+        {
+            let has_changed_cluster = !self.changed_clusters.is_empty()
+                && new.has_route(|route| self.uses_changed_cluster(route));
+            return old.origin == new.origin && !has_changed_cluster;
+        }
         let [old, new] = hosts
-            .map(|side| side.map(|host| (&host.name, host.origin, &host.config, &host.routes)));
-        let mut routes = hosts[1].into_iter().flat_map(|host| &host.routes);
+            .map(|side| side.map(|host| (&host.name, host.origin, host.config(), host.routes())));
+        let mut routes = hosts[1].into_iter().flat_map(HostRoutes::routes);
         old == new && !routes.any(|route| self.uses_changed_cluster(route))
     }
 

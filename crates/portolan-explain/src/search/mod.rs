@@ -20,6 +20,8 @@ use crate::model::table::RuleIndex;
 /// The bits of a mask.
 const MAX_OBSTACLES: usize = 128;
 const MAX_COMBINATIONS: usize = 4_096;
+/// The number of routes from which an index of their literals pays off.
+const MIN_INDEXED: usize = 32;
 
 /// The values of a header, or the one value of another part. Empty if the part is missing.
 pub(crate) type Values = Vec<Vec<u8>>;
@@ -118,14 +120,38 @@ impl Solver<'_> {
         Solution::OverLimit
     }
 
+    /// Whether the examples of the wanted clauses form a request that no earlier route takes. That is true for most routes, and
+    /// costs much less than a search with automata. False proves nothing.
+    pub(crate) fn has_obvious_request(&self, wanted: &[&Clause], earlier: Earlier<'_>) -> bool {
+        let mut sample = self.defaults.clone();
+        for clause in wanted.iter().filter(|clause| !clause.is_inverted) {
+            let subject = self.part(&clause.subject);
+            let example = clause.test.example();
+            let Some(example) = example.filter(|text| self.is_valid(subject, text, false)) else {
+                return false;
+            };
+            sample.0.insert(subject.clone(), vec![example]);
+        }
+        let holds = |clause: &&Clause| {
+            self.holds(clause, sample.values(self.part(&clause.subject))) == Some(true)
+        };
+        wanted.iter().all(holds) && self.taker(&sample, earlier).is_none()
+    }
+
     fn taker<'r>(
         &self,
         sample: &RequestSample,
         (index, end): Earlier<'r>,
     ) -> Option<(usize, &'r RouteRule)> {
-        let paths = [Subject::Path, Subject::PathWithParameters]
-            .map(|subject| &sample.values(self.part(&subject))[0][..]);
-        let candidates = index.candidates(&paths);
+        // The literals leave out routes whose result is unknown, and know each part under its own subject.
+        let can_use_literals = !self.avoids_doubt && !self.has_one_target;
+        let candidates = if can_use_literals && index.rules.len() >= MIN_INDEXED {
+            index.literals().candidates(&sample.0, end, self.budget)
+        } else {
+            let paths = [Subject::Path, Subject::PathWithParameters]
+                .map(|subject| &sample.values(self.part(&subject))[0][..]);
+            index.candidates(&paths)
+        };
         self.budget.spend(candidates.len());
         let mut rules = candidates
             .into_iter()

@@ -40,14 +40,9 @@ impl Solver<'_> {
             texts.push("x".to_owned());
         }
         let reads_query = reads_query(clauses);
-        let is_valid = |text: &String| {
-            text.bytes()
-                .all(|byte| self.allows(subject, byte, reads_query))
-                && (!is_path(subject) || text.starts_with('/'))
-        };
         let texts = texts
             .into_iter()
-            .filter(is_valid)
+            .filter(|text| self.is_valid(subject, text.as_bytes(), reads_query))
             .map(|text| vec![text.into_bytes()]);
         [self.defaults.values(subject).to_vec()]
             .into_iter()
@@ -149,6 +144,11 @@ impl Solver<'_> {
             at += 1;
         }
         at == all.len()
+    }
+
+    pub(super) fn is_valid(&self, subject: &Subject, text: &[u8], reads_query: bool) -> bool {
+        let is_allowed = |byte: &u8| self.allows(subject, *byte, reads_query);
+        text.iter().all(is_allowed) && (!is_path(subject) || text.starts_with(b"/"))
     }
 
     /// A proof covers all that a client can send, and a witness has only printable characters.

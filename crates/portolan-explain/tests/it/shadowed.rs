@@ -91,3 +91,78 @@ fn a_route_that_a_query_reaches_is_not_shadowed() {
         []
     );
 }
+
+#[test]
+fn a_repeated_matcher_is_found_among_many_of_its_kind() {
+    let header = |fields: Value| json!({"prefix": "/", "headers": [fields]});
+    let kinds: [&dyn Fn(usize) -> Value; 8] = [
+        &|n| on("x-tenant", &format!("Tenant-{n}"), false),
+        &|n| header(json!({"name": format!("x-flag-{n}"), "present_match": true})),
+        &|n| {
+            header(
+                json!({"name": "x-id", "string_match": {"suffix": format!("-{n}.EU"), "ignore_case": true}}),
+            )
+        },
+        &|n| {
+            header(
+                json!({"name": "x-id", "string_match": {"safe_regex": {"regex": format!("[a-z]+-{n}-(a|b)")}}}),
+            )
+        },
+        &|n| json!({"prefix": "/", "query_parameters": [{"name": "id", "string_match": {"exact": n.to_string()}}]}),
+        &|n| json!({"safe_regex": {"regex": format!("/api/v[0-9]+/t{n}/.*")}}),
+        &|n| json!({"safe_regex": {"regex": format!("^/[^/]+/(t{n})+(/x)?$")}}),
+        &|n| json!({"prefix": format!("/p{}/", n % 50), "headers": on("x-id", &format!("{}", n / 50), false)["headers"]}),
+    ];
+    for (number, kind) in kinds.into_iter().enumerate() {
+        // A comparison of all pairs would reach the limit of the search.
+        let len = if number == 0 { 8_000 } else { 200 };
+        let matchers: Vec<_> = (0..len).chain([117]).map(kind).collect();
+        let path = format!("virtual_hosts[0].routes[{len}]");
+        let says = format!(r#"the earlier route "r117" takes all requests of route "r{len}""#);
+        assert_eq!(shadowed(&matchers), [(path, says)], "kind {number}");
+    }
+}
+
+#[test]
+fn routes_without_a_required_text_shadow_later_ones_in_a_long_list() {
+    let header = |fields: Value| json!({"prefix": "/z", "headers": [fields]});
+    for first in [
+        json!({"safe_regex": {"regex": "(/other)?/z.*"}}),
+        json!({"safe_regex": {"regex": "(?i)/Z.*|/other"}}),
+        header(
+            json!({"name": "x-debug", "string_match": {"safe_regex": {"regex": "(?s).*"}}, "treat_missing_header_as_empty": true}),
+        ),
+        on(":method", "POST", true),
+    ] {
+        let mut matchers: Vec<_> = (0..50).map(|n| json!({"path": format!("/{n}"), "headers": on(":method", "POST", false)["headers"]})).collect();
+        matchers.push(first.clone());
+        matchers.push(json!({"path": "/z", "headers": on(":method", "GET", false)["headers"]}));
+        assert_eq!(shadowed(&matchers).len(), 1, "{first}");
+    }
+}
+
+#[test]
+fn hosts_with_the_same_matchers_are_reported_with_their_own_names() {
+    let hosts = [
+        host("one", &[to("a", "/"), to("b", "/b")]),
+        host("two", &[to("c", "/"), to("a", "/b")]),
+        host("three", &[to("a", "/b"), to("b", "/")]),
+    ];
+    let snapshot = snapshot(&[table("routes", &hosts)]);
+    let found =
+        ShadowSearch::default().search(snapshot.lookup(&ROUTE, "routes").present().unwrap());
+    let expected = [
+        (
+            "virtual_hosts[0].routes[1]",
+            r#"the earlier route "a" takes all requests of route "b""#,
+        ),
+        (
+            "virtual_hosts[1].routes[1]",
+            r#"the earlier route "c" takes all requests of route "a""#,
+        ),
+    ];
+    assert_eq!(
+        found,
+        expected.map(|(path, says)| (path.to_owned(), says.to_owned()))
+    );
+}
