@@ -88,6 +88,14 @@ const PASSED_OVER: &[&str] = &[
     "envoy.admin.v3.UpdateFailureState.failed_configuration",
 ];
 
+/// The fields of a dump with the resources that its client did not receive from a management server.
+const STATIC: &[&str] = &[
+    "envoy.admin.v3.BootstrapConfigDump.bootstrap",
+    "envoy.admin.v3.ClustersConfigDump.static_clusters",
+    "envoy.admin.v3.ListenersConfigDump.static_listeners",
+    "envoy.admin.v3.SecretsConfigDump.static_secrets",
+];
+
 /// The message in which a dump has an update that its client rejected.
 const UPDATE_FAILURE: &str = "envoy.admin.v3.UpdateFailureState";
 
@@ -100,6 +108,7 @@ pub(crate) struct Finder<'a> {
     /// The type of objects without `@type`.
     pub(crate) default_type: Option<&'a MessageDescriptor>,
     pub(crate) types: ResourceTypes,
+    pub(crate) skips_static: bool,
     pub(crate) found: Vec<(Position, Resource)>,
     /// The encoded sections of a bootstrap, except `static_resources`. `None` if the file is no bootstrap.
     pub(crate) sections: Option<Vec<u8>>,
@@ -119,6 +128,7 @@ impl<'a> Finder<'a> {
             encoder,
             default_type,
             types: ResourceTypes::well_known(),
+            skips_static: false,
             found: Vec::new(),
             sections: None,
             rejections: Vec::new(),
@@ -222,7 +232,7 @@ impl<'a> Finder<'a> {
         let found_before = self.found.len();
         for entry in node.fields().iter().filter(|entry| entry.key != "@type") {
             let field = self.encoder.field_of(message, node, entry);
-            let field = field.filter(|field| !PASSED_OVER.contains(&field.full_name()));
+            let field = field.filter(|field| !self.passes_over(field));
             let Some(field) = field.filter(|_| !entry.node.is_null()) else {
                 continue;
             };
@@ -242,6 +252,11 @@ impl<'a> Finder<'a> {
             }
         }
         self.encoder.is_dump = outside;
+    }
+
+    fn passes_over(&self, field: &FieldDescriptor) -> bool {
+        let name = field.full_name();
+        PASSED_OVER.contains(&name) || (self.skips_static && STATIC.contains(&name))
     }
 
     fn note_rejection(&mut self, failure: &Node<'_>) {

@@ -39,13 +39,7 @@ pub fn to_json<M: Message + Name>(message: &M) -> Result<String, WriteError> {
 /// # Errors
 /// The text is not such a message, or has more than 100,000 values. The type is not part of the xDS APIs.
 pub fn from_json<M: Message + Name + Default>(json: &[u8]) -> Result<M, InvalidJson> {
-    // Each value but the first follows one of these bytes. Those in strings count too, which errs on the safe side.
-    let mut values = (0..json.len()).filter(|at| matches!(json[*at], b',' | b'[' | b'{'));
-    if let Some(at) = values.nth(MAX_VALUES) {
-        return Err(invalid(format!(
-            "more than {MAX_VALUES} values at byte {at}"
-        )));
-    }
+    check_values(json, MAX_VALUES)?;
     let descriptor = Schema::default()
         .find_given(&M::full_name())
         .map_err(invalid)?;
@@ -55,6 +49,19 @@ pub fn from_json<M: Message + Name + Default>(json: &[u8]) -> Result<M, InvalidJ
         .map_err(invalid)?;
     json.end().map_err(invalid)?;
     message.transcode_to().map_err(invalid)
+}
+
+/// Estimates the number of values in a text without parsing it.
+///
+/// # Errors
+/// The text can have more than `max` values.
+#[doc(hidden)]
+pub fn check_values(json: &[u8], max: usize) -> Result<(), InvalidJson> {
+    // Each value but the first follows one of these bytes. Those in strings count too, which errs on the safe side.
+    match memchr::memchr3_iter(b',', b'[', b'{', json).nth(max) {
+        Some(at) => Err(invalid(format!("more than {max} values at byte {at}"))),
+        None => Ok(()),
+    }
 }
 
 /// A text is not the expected message, which is the fault of its sender. The error is short, and has the position.

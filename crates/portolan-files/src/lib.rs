@@ -35,6 +35,7 @@
 //! # Limits
 //! The reader does not validate resources. Use the crate `portolan-consistency`. It does not read encoded messages.
 
+mod abridge;
 mod config_sources;
 mod document;
 mod egctl;
@@ -64,10 +65,14 @@ mod unknown_names;
 mod write;
 
 #[doc(hidden)]
+pub use abridge::abridge;
+#[doc(hidden)]
 pub use extensions::missing_extensions;
 #[doc(hidden)]
 pub use free_texts::{ClassifiedJson, ClassifiedText};
 pub use grpc_bootstrap::{GrpcBootstrap, GrpcServer};
+#[doc(hidden)]
+pub use json::check_values;
 pub use json::{InvalidJson, from_json, to_json};
 #[doc(hidden)]
 pub use local_references::LocalReference;
@@ -81,6 +86,8 @@ pub use place::Place;
 pub use printer::Printer;
 pub use problem::Problem;
 pub use readable::WriteError;
+#[doc(hidden)]
+pub use reader::on_one_thread;
 pub use reader::{Content, ReadError, Reader};
 #[doc(hidden)]
 pub use redact::secret_values;
@@ -88,5 +95,7 @@ pub use schema::{InvalidDescriptors, UnknownType};
 /// The library of the values that [`FieldsExt::with_fields`] takes, in the version that the API uses.
 #[doc(no_inline)]
 pub use serde_json::{self, json};
+#[doc(hidden)]
+pub use subscription::WriterLock;
 pub use subscription::{FileFormat, SubscriptionError, SubscriptionFiles, Written};
 pub use write::to_yaml;

@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
@@ -41,6 +42,7 @@ const STACK_BYTES: usize = 16 * 1024 * 1024;
 pub struct Reader {
     schema: Schema,
     default_type: Option<MessageDescriptor>,
+    skips_static: bool,
 }
 
 /// The resources of a file.
@@ -88,6 +90,8 @@ impl Reader {
     pub const MAX_DEPTH: usize = 200;
 
     /// The maximum number of keys and values that the aliases of a YAML file repeat.
+    ///
+    /// A small file has lower limits: 64 such values and 1 KiB of repeated text for each of its bytes.
     pub const MAX_ALIASED_VALUES: usize = 4_000_000;
 
     /// A reader that knows the types of the xDS APIs.
@@ -113,6 +117,14 @@ impl Reader {
     pub fn with_default_type(mut self, name: &str) -> Result<Self, UnknownType> {
         self.default_type = Some(self.schema.find_given(name)?);
         Ok(self)
+    }
+
+    /// Leaves out the resources that the client of a dump did not receive from a management server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_static_resources(mut self) -> Self {
+        self.skips_static = true;
+        self
     }
 
     /// Reads a file of at most 64 MiB. A larger one is refused by its size.
@@ -196,6 +208,7 @@ impl Reader {
         }
         let encoder = Encoder::new(&self.schema, &mut problems);
         let mut finder = Finder::new(encoder, self.default_type.as_ref());
+        finder.skips_static = self.skips_static;
         finder.documents(&documents);
         let is_dump = finder.has_dumped_resources();
         let Finder {
@@ -392,7 +405,24 @@ fn check_size(file: &Path, len: usize) -> Result<usize, ReadError> {
     Ok(len)
 }
 
+/// Runs a function that reads many files. They share one thread, whose start costs more than a small file.
+#[doc(hidden)]
+pub fn on_one_thread<T: Send>(read: &(dyn Fn() -> T + Sync)) -> T {
+    // Without a thread, each file reports the error of the system.
+    with_large_stack(read).unwrap_or_else(|_| read())
+}
+
 pub(crate) fn with_large_stack<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    thread_local! {
+        static HAS_LARGE_STACK: Cell<bool> = const { Cell::new(false) };
+    }
+    if HAS_LARGE_STACK.get() {
+        return Ok(work());
+    }
+    let work = || {
+        HAS_LARGE_STACK.set(true);
+        work()
+    };
     thread::scope(|scope| {
         let thread = thread::Builder::new().stack_size(STACK_BYTES);
         let result = thread.spawn_scoped(scope, work)?.join();

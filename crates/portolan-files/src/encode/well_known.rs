@@ -1,15 +1,13 @@
 //! The messages of `google.protobuf` that have a form of their own in JSON.
 
 use portolan_types::Any;
-use portolan_types::prost_types::value::Kind as Json;
-use portolan_types::prost_types::{self, Duration, FieldMask, ListValue, Struct, Timestamp};
+use portolan_types::prost_types::{Duration, FieldMask, Timestamp};
 use prost::Message as _;
 use prost::encoding::string;
 use prost_reflect::MessageDescriptor;
 
 use super::scalar::{Reason, must_be, string as text_of};
 use super::{Encoder, delimit};
-use crate::problem::Severity;
 use crate::tree::{Node, Value};
 
 /// The type that stands for one that the schema does not have. Envoy reads it as the other.
@@ -44,15 +42,15 @@ impl Encoder<'_> {
     ) {
         let bytes = match name_of(message) {
             Some("Any") => return self.any(label, node, out),
-            Some("Value") => Ok(self.json(node).encode_to_vec()),
+            Some("Value") => return self.json(node, out),
             Some(_) if node.is_null() => return,
             Some("Struct") if !self.expect_object(label, node) => return,
-            Some("Struct") => Ok(self.json_object(node, None).encode_to_vec()),
+            Some("Struct") => return self.json_object(node, None, out),
             // Envoy also reads durations and wrappers that are written as messages.
             Some(_) if node.is_object() => return self.fields(message, label, node, out),
             None => return self.fields(message, label, node, out),
-            Some("ListValue") => match self.json(node).kind {
-                Some(Json::ListValue(list)) => Ok(list.encode_to_vec()),
+            Some("ListValue") => match &node.value {
+                Value::List(nodes) => return self.json_list(nodes, out),
                 _ => Err(format!("must be a list, and is {}", node.kind()).into()),
             },
             Some("Duration") => duration(node),
@@ -77,7 +75,8 @@ impl Encoder<'_> {
         };
         let type_url = type_url.text().unwrap_or_default().to_owned();
         let Some(message) = self.type_of(node, "not checked") else {
-            let fields = self.json_object(node, Some("@type"));
+            let mut fields = Vec::new();
+            self.json_object(node, Some("@type"), &mut fields);
             return out.extend(typed_struct(&type_url, &fields).encode_to_vec());
         };
         string::encode(1, &type_url, out);
@@ -112,52 +111,15 @@ impl Encoder<'_> {
         }
         node.get("value")
     }
-
-    fn json_object(&mut self, node: &Node<'_>, except: Option<&str>) -> Struct {
-        // An object with a type is a message, in which the merge key cannot be a field.
-        let entries = match except {
-            Some(_) => node.fields(),
-            None => self.literal_entries(node).into(),
-        };
-        let entries = entries.iter().filter(|entry| Some(&*entry.key) != except);
-        let fields = entries.map(|entry| (entry.key.to_string(), self.json(&entry.node)));
-        Struct {
-            fields: fields.collect(),
-        }
-    }
-
-    pub(super) fn json(&mut self, node: &Node<'_>) -> prost_types::Value {
-        if let Value::Tagged(_) = node.value {
-            let kind = node.kind();
-            let reason =
-                || format!("as for Envoy, this is {kind} despite `!!str`; use only quotes");
-            self.problems.add(Severity::Warning, node.at, reason);
-        }
-        if self.is_patch() {
-            self.deny_blank(node, node.at);
-        }
-        let kind = match node.value.untagged() {
-            Value::Null | Value::Blank | Value::Tagged(_) => Json::NullValue(0),
-            Value::Bool(value) => Json::BoolValue(*value),
-            Value::Int(number) => Json::NumberValue((*number).into()),
-            Value::Number(text) => {
-                Json::NumberValue(text.parse().expect("the parser checks each number"))
-            }
-            Value::Text(text) => Json::StringValue(text.to_string()),
-            Value::List(nodes) => Json::ListValue(ListValue {
-                values: nodes.iter().map(|node| self.json(node)).collect(),
-            }),
-            Value::Map(_) => Json::StructValue(self.json_object(node, None)),
-        };
-        prost_types::Value { kind: Some(kind) }
-    }
 }
 
-/// A message of a type that the schema does not have.
-pub(crate) fn typed_struct(type_url: &str, fields: &Struct) -> Any {
+/// A message of a type that the schema does not have. `fields` is an encoded `Struct`.
+pub(crate) fn typed_struct(type_url: &str, fields: &[u8]) -> Any {
     let mut value = Vec::new();
     string::encode(1, &type_url.to_owned(), &mut value);
-    prost::encoding::message::encode(2, fields, &mut value);
+    let start = value.len();
+    value.extend_from_slice(fields);
+    delimit(2, start, &mut value);
     Any {
         type_url: TYPED_STRUCT.to_owned(),
         value: value.into(),

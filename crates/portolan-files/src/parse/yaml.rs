@@ -15,6 +15,11 @@ use crate::tree::{Entry, Node, Value};
 /// More warnings than a file shows.
 const MAX_WARNINGS: usize = 100;
 
+/// The values and the text that aliases may repeat for each byte of their file. Without these limits, each of many small files
+/// could cost as much as the largest one. A line of 40 bytes can still repeat a listener with 2,500 values.
+const ALIASED_VALUES_PER_BYTE: usize = 64;
+const ALIASED_BYTES_PER_BYTE: usize = 1024;
+
 pub(super) enum Error {
     /// The text is not YAML.
     Syntax(ScanError),
@@ -150,8 +155,10 @@ impl<'t> Builder<'t> {
     }
 
     fn alias(&mut self, id: usize, at: Position, depth: usize) -> Result<Node<'t>, Error> {
-        const VALUES: usize = Reader::MAX_ALIASED_VALUES;
-        const BYTES: usize = Reader::MAX_BYTES;
+        let len = self.text.len();
+        let max_values =
+            Reader::MAX_ALIASED_VALUES.min(len.saturating_mul(ALIASED_VALUES_PER_BYTE));
+        let max_bytes = Reader::MAX_BYTES.min(len.saturating_mul(ALIASED_BYTES_PER_BYTE));
         let Some(anchor) = self.anchors.get(&id) else {
             let reason = "an alias cannot be a part of its own anchor";
             return Err(Error::Content((at, reason.to_owned())));
@@ -160,8 +167,10 @@ impl<'t> Builder<'t> {
         self.repeated.bytes += anchor.size.bytes;
         self.deepest = depth + anchor.height;
         self.check_depth(at, self.deepest)?;
-        if self.repeated.values > VALUES || self.repeated.bytes > BYTES {
-            let reason = format!("aliases exceed the limit of {VALUES} values or {BYTES} bytes");
+        if self.repeated.values > max_values || self.repeated.bytes > max_bytes {
+            let reason = format!(
+                "aliases exceed the limit of {max_values} values or {max_bytes} bytes for a file of {len} bytes"
+            );
             return Err(Error::Content((at, reason)));
         }
         Ok(anchor.node.clone())

@@ -258,5 +258,5 @@ fn unreadable(type_url: &str, len: usize) -> Any {
         kind: Some(Kind::StringValue(text)),
     };
     let fields = [("redacted".to_owned(), text)].into();
-    typed_struct(type_url, &Struct { fields })
+    typed_struct(type_url, &Struct { fields }.encode_to_vec())
 }

@@ -23,6 +23,7 @@ pub use self::error::SubscriptionError;
 pub use self::layout::FileFormat;
 use self::layout::{FOLDERS, Layout};
 use self::rewrite::Rewriter;
+pub use self::storage::WriterLock;
 use self::storage::{File, Storage, name_in};
 
 /// Writes snapshots as the files that Envoy follows with a `path_config_source`, so that it needs no control plane.
@@ -81,7 +82,7 @@ struct Steps {
 }
 
 impl SubscriptionFiles {
-    /// Files in this directory. Only one writer at a time may use it.
+    /// Files in this directory.
     ///
     /// # Errors
     /// The path is empty or not UTF-8, or it is relative and there is no working directory.
@@ -160,16 +161,50 @@ impl SubscriptionFiles {
     /// 3. After the [grace period](Self::with_grace_period): the removal of old clusters, and of files that are no longer needed.
     ///
     /// The call blocks, but waits only if both steps around a pause change something. The previous state is read from the
-    /// directory, so another process can write the next snapshot.
+    /// directory, so another process can write the next snapshot. Overlapping calls take turns, also across processes: each
+    /// holds a lock on the file `.portolan.lock` in the directory.
     ///
     /// # Errors
     /// The snapshot does not cover all types, or needs a kind of discovery that Envoy cannot do with files, such as VHDS,
     /// or is a mass deletion.
     /// The directory cannot be written, or has files with these names that another program wrote.
     pub fn write(&self, snapshot: &Snapshot) -> Result<Written, SubscriptionError> {
+        let types = self.rewrite(snapshot)?;
+        self.replace_files(types, &self.lock()?)
+    }
+
+    /// Waits until no other writer uses the directory. A caller that reads its source afterwards cannot replace the files of a
+    /// newer source.
+    ///
+    /// # Errors
+    /// The directory cannot be written, or has files that another program wrote.
+    #[doc(hidden)]
+    pub fn lock(&self) -> Result<WriterLock, SubscriptionError> {
         let storage = Storage::new(&self.directory, self.layout.format);
         storage.check_owner(&self.layout)?;
-        let steps = self.plan(snapshot, &storage)?;
+        storage.lock()
+    }
+
+    /// Like `write`, for a caller that holds the lock.
+    ///
+    /// # Errors
+    /// The same as for `write`.
+    #[doc(hidden)]
+    pub fn write_locked(
+        &self,
+        snapshot: &Snapshot,
+        lock: &WriterLock,
+    ) -> Result<Written, SubscriptionError> {
+        self.replace_files(self.rewrite(snapshot)?, lock)
+    }
+
+    fn replace_files(
+        &self,
+        types: BTreeMap<TypeUrl, Resources>,
+        _lock: &WriterLock,
+    ) -> Result<Written, SubscriptionError> {
+        let storage = Storage::new(&self.directory, self.layout.format);
+        let steps = self.plan(types, &storage)?;
         storage.claim()?;
 
         let mut written = Written::default();
@@ -195,8 +230,11 @@ impl SubscriptionFiles {
     }
 
     /// Encodes all files, so that an unsupported snapshot changes none.
-    fn plan(&self, snapshot: &Snapshot, storage: &Storage<'_>) -> Result<Steps, SubscriptionError> {
-        let mut types = self.rewrite(snapshot)?;
+    fn plan(
+        &self,
+        mut types: BTreeMap<TypeUrl, Resources>,
+        storage: &Storage<'_>,
+    ) -> Result<Steps, SubscriptionError> {
         let mut steps = Steps::default();
         let mut routes = Vec::new();
         for (url, folder) in &FOLDERS {

@@ -22,6 +22,15 @@ use crate::schema::Schema;
 /// Marks a directory whose files may be replaced and deleted.
 const MARKER: &str = ".portolan";
 
+/// The file that writers lock. It is never deleted, because a waiting writer would then lock another file than a later one.
+const LOCK: &str = ".portolan.lock";
+
+/// The exclusive right to change a directory. It ends with the value, or with its process.
+#[derive(Debug)]
+pub struct WriterLock {
+    _file: fs::File,
+}
+
 /// A file with its new content.
 pub(super) struct File {
     pub(super) path: PathBuf,
@@ -51,6 +60,22 @@ impl<'a> Storage<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Creates the directory, and waits for its lock.
+    pub(super) fn lock(&self) -> Result<WriterLock, SubscriptionError> {
+        fs::create_dir_all(self.directory).map_err(at(self.directory))?;
+        let path = self.directory.join(LOCK);
+        let file = match OpenOptions::new().append(true).create(true).open(&path) {
+            // Another user has created the file. Only network file systems need write access for a lock.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && path.exists() => {
+                fs::File::open(&path)
+            }
+            file => file,
+        };
+        let file = file.map_err(at(&path))?;
+        fs4::FileExt::lock(&file).map_err(at(&path))?;
+        Ok(WriterLock { _file: file })
     }
 
     pub(super) fn claim(&self) -> Result<(), SubscriptionError> {

@@ -1,4 +1,7 @@
 use portolan_files::Reader;
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use prost::Message as _;
+use serde_json::{Value, json};
 
 use crate::errors;
 
@@ -51,12 +54,64 @@ fn aliases_that_multiply_are_an_error() {
         .collect();
     let error = first(text.as_bytes());
     assert!(
-        error.starts_with("f:7:") && error.contains("aliases exceed"),
+        error.starts_with("f:5:") && error.contains("aliases exceed"),
         "{error}"
     );
     let text = format!("a: &a {}\nb: [{}]", "x".repeat(1 << 20), "*a, ".repeat(65));
     assert!(first(text.as_bytes()).starts_with("f:2:261: aliases exceed"));
     assert!(first(b"a: &a [*a]").starts_with("f:1:8: an alias cannot"));
+}
+
+/// A cluster whose metadata has an anchor, and a list with so many aliases of it.
+fn with_aliases(anchor: &str, aliases: usize) -> String {
+    let aliases = vec!["*a"; aliases].join(",");
+    format!(
+        "{CLUSTER}\nname: a\nmetadata: {{filter_metadata: {{x: {{a: &a {anchor}, b: [{aliases}]}}}}}}"
+    )
+}
+
+#[test]
+fn the_aliases_of_a_small_file_have_lower_limits() {
+    let objects = vec!["{a: {b: {c: {d: 1}}}}"; 100].join(",");
+    let many_values = with_aliases(&format!("[{objects}]"), 2_000);
+    let long_text = with_aliases(&"x".repeat(10_000), 3_000);
+    for text in [many_values, long_text] {
+        let error = first(text.as_bytes());
+        let expected = format!("for a file of {} bytes", text.len());
+        assert!(
+            error.contains("aliases exceed") && error.ends_with(&expected),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn each_short_line_can_repeat_a_large_anchor() {
+    let checks = vec!["{timeout: 1s, interval: 1s, tcp_health_check: {}}"; 100].join(",");
+    let mut text = format!("- &a {{{CLUSTER}, name: first, health_checks: [{checks}]}}\n");
+    for at in 0..200 {
+        text += &format!("- {{<<: *a, name: c{at}}}\n");
+    }
+    assert_eq!(crate::read(&text).resources().len(), 201);
+}
+
+#[test]
+fn metadata_has_the_bytes_that_prost_writes() {
+    let value = r#"{z: [1, 1.5, -0, null, true, false, "", [], {}], "": {b: 0, a: x}, m: [[x]]}"#;
+    let content = crate::read(&with_aliases(value, 2));
+    let body = content.resources()[0].1.body();
+    let cluster = Cluster::decode(body.clone()).unwrap();
+    assert_eq!(cluster.encode_to_vec(), body);
+    let json: Value = serde_json::from_str(&portolan_files::to_json(&cluster).unwrap()).unwrap();
+    let expected = json!({
+        "z": [1.0, "1.5", 0.0, null, true, false, "", [], {}],
+        "": {"a": "x", "b": 0.0},
+        "m": [["x"]],
+    });
+    assert_eq!(
+        json["metadata"]["filter_metadata"]["x"]["b"],
+        json!([expected, expected])
+    );
 }
 
 #[test]

@@ -1,0 +1,96 @@
+//! Encodes `google.protobuf.Value`, `Struct` and `ListValue`, with the bytes that prost writes.
+//!
+//! The generated messages would take about a hundred times the memory of these bytes, also for each repetition by an alias.
+
+use prost::encoding::{bool, double, int32};
+
+use super::{Encoder, delimit, sort_encoded};
+use crate::problem::Severity;
+use crate::tree::{Node, Value};
+
+/// The fields of a `Value`.
+const NULL: u32 = 1;
+const NUMBER: u32 = 2;
+const STRING: u32 = 3;
+const BOOL: u32 = 4;
+const STRUCT: u32 = 5;
+const LIST: u32 = 6;
+
+/// `Struct.fields` and `ListValue.values`.
+const ELEMENTS: u32 = 1;
+
+/// The fields of a map entry.
+const KEY: u32 = 1;
+const VALUE: u32 = 2;
+
+impl Encoder<'_> {
+    /// Encodes a `Value`.
+    pub(super) fn json(&mut self, node: &Node<'_>, out: &mut Vec<u8>) {
+        if let Value::Tagged(_) = node.value {
+            let kind = node.kind();
+            let reason =
+                || format!("as for Envoy, this is {kind} despite `!!str`; use only quotes");
+            self.problems.add(Severity::Warning, node.at, reason);
+        }
+        if self.is_patch() {
+            self.deny_blank(node, node.at);
+        }
+        let start = out.len();
+        match node.value.untagged() {
+            Value::Null | Value::Blank | Value::Tagged(_) => int32::encode(NULL, &0, out),
+            Value::Bool(value) => bool::encode(BOOL, value, out),
+            Value::Int(number) => double::encode(NUMBER, &f64::from(*number), out),
+            Value::Number(text) => {
+                let number = text.parse().expect("the parser checks each number");
+                double::encode(NUMBER, &number, out);
+            }
+            Value::Text(text) => encode_text(STRING, text, out),
+            Value::List(nodes) => {
+                self.json_list(nodes, out);
+                delimit(LIST, start, out);
+            }
+            Value::Map(_) => {
+                self.json_object(node, None, out);
+                delimit(STRUCT, start, out);
+            }
+        }
+    }
+
+    /// Encodes a `ListValue`.
+    pub(super) fn json_list(&mut self, nodes: &[Node<'_>], out: &mut Vec<u8>) {
+        for node in nodes {
+            let start = out.len();
+            self.json(node, out);
+            delimit(ELEMENTS, start, out);
+        }
+    }
+
+    /// Encodes a `Struct` without the key `except`.
+    pub(super) fn json_object(&mut self, node: &Node<'_>, except: Option<&str>, out: &mut Vec<u8>) {
+        // An object with a type is a message, in which the merge key cannot be a field.
+        let entries = match except {
+            Some(_) => node.fields(),
+            None => self.literal_entries(node).into(),
+        };
+        let start = out.len();
+        let mut encoded = Vec::new();
+        for entry in entries.iter().filter(|entry| Some(&*entry.key) != except) {
+            let entry_start = out.len();
+            if !entry.key.is_empty() {
+                encode_text(KEY, &entry.key, out);
+            }
+            let value_start = out.len();
+            self.json(&entry.node, out);
+            delimit(VALUE, value_start, out);
+            delimit(ELEMENTS, entry_start, out);
+            encoded.push((&entry.key, entry_start - start..out.len() - start));
+        }
+        sort_encoded(encoded, |key| *key, start, out);
+    }
+}
+
+fn encode_text(number: u32, text: &str, out: &mut Vec<u8>) {
+    let start = out.len();
+    out.extend_from_slice(text.as_bytes());
+    delimit(number, start, out);
+}
