@@ -13,7 +13,8 @@ use futures_util::{Stream, stream};
 use portolan_core::{Node, TypeUrl};
 use portolan_files::Printer;
 use portolan_server::{
-    HeldResource, HoldingState, Holdings, NodeStatus, RejectionStatus, TypeStatus, XdsServer,
+    Blocking, HeldResource, HoldingState, Holdings, NodeStatus, RejectionStatus, TypeStatus,
+    XdsServer,
 };
 use portolan_types::envoy::admin::v3::{ClientResourceStatus, UpdateFailureState};
 use portolan_types::envoy::config::core::v3 as core;
@@ -33,6 +34,7 @@ use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::Service;
 
+use crate::admin::MAX_DUMPS;
 use crate::fleet::Fleet;
 use crate::replica::{Replica, Scope};
 
@@ -40,6 +42,8 @@ use crate::replica::{Replica, Scope};
 const PATIENCE: Duration = Duration::from_secs(20);
 /// The encoded size of all resources in a response.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
+/// The number of resources in a response. Each takes about 400 bytes of memory, even without its content.
+const MAX_RESOURCES: usize = 500_000;
 
 /// The client status discovery service (CSDS) as a gRPC service. Returned by [`Admin::client_status`](crate::Admin::client_status).
 #[derive(Clone, Debug)]
@@ -70,13 +74,15 @@ impl Service<http::Request<Body>> for ClientStatusService {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ClientStatus {
     fleet: Arc<Fleet>,
+    blocking: Blocking,
 }
 
 pub(crate) fn routes(fleet: Arc<Fleet>) -> Router {
-    let service = ClientStatusDiscoveryServiceServer::new(ClientStatus { fleet });
+    let blocking = Blocking::new(MAX_DUMPS);
+    let service = ClientStatusDiscoveryServiceServer::new(ClientStatus { fleet, blocking });
     // Without tonic's fallback, your own server answers unknown paths.
     Routes::new(service).into_axum_router().reset_fallback()
 }
@@ -102,13 +108,13 @@ impl ClientStatusDiscoveryService for ClientStatus {
         request: Request<Streaming<ClientStatusRequest>>,
     ) -> Result<Response<Self::StreamClientStatusStream>, Status> {
         let scope = Scope::of(request.metadata().as_ref());
-        let start = (request.into_inner(), Arc::clone(&self.fleet));
-        let responses = stream::try_unfold(start, move |(mut requests, fleet)| async move {
+        let start = (request.into_inner(), self.clone());
+        let responses = stream::try_unfold(start, move |(mut requests, service)| async move {
             let Some(request) = requests.message().await? else {
                 return Ok(None);
             };
-            let response = answer(&fleet, scope, request).await?;
-            Ok(Some((response, (requests, fleet))))
+            let response = answer(&service, scope, request).await?;
+            Ok(Some((response, (requests, service))))
         });
         Ok(Response::new(Box::pin(responses)))
     }
@@ -118,18 +124,18 @@ impl ClientStatusDiscoveryService for ClientStatus {
         request: Request<ClientStatusRequest>,
     ) -> Result<Response<ClientStatusResponse>, Status> {
         let scope = Scope::of(request.metadata().as_ref());
-        let response = answer(&self.fleet, scope, request.into_inner()).await;
+        let response = answer(self, scope, request.into_inner()).await;
         response.map(Response::new)
     }
 }
 
 async fn answer(
-    fleet: &Arc<Fleet>,
+    ClientStatus { fleet, blocking }: &ClientStatus,
     scope: Scope,
     request: ClientStatusRequest,
 ) -> Result<ClientStatusResponse, Status> {
     request.node_matchers.iter().try_for_each(check)?;
-    let own = own_nodes(&fleet.xds, &request).await?;
+    let own = own_nodes(&fleet.xds, blocking, &request).await?;
     let others = fleet.others(scope);
     if others.is_empty() {
         return Ok(ClientStatusResponse { config: own });
@@ -165,6 +171,7 @@ async fn answer(
 
 async fn own_nodes(
     xds: &XdsServer,
+    blocking: &Blocking,
     request: &ClientStatusRequest,
 ) -> Result<Vec<ClientConfig>, Status> {
     let matchers = &request.node_matchers;
@@ -173,28 +180,57 @@ async fn own_nodes(
         matchers.is_empty() || matchers.iter().any(|matcher| matches(matcher, node.id()))
     };
     let deadline = Instant::now() + PATIENCE;
-    let mut config = Vec::new();
-    let mut len = 0;
+    let place = timeout_at(deadline, blocking.place()).await;
+    let place = place.map_err(|_| Status::unavailable("too many other requests for the status"))?;
+    let mut nodes = Vec::new();
+    let mut size = ResponseSize::default();
     for node in xds.status().nodes().filter(is_meant) {
         let holdings = timeout_at(deadline, xds.status().holdings(node.id())).await;
         let holdings = holdings.map_err(|_| Status::deadline_exceeded("too many busy streams"))?;
-        let types = holdings.iter().flat_map(|(_, types)| types);
-        if with_contents {
-            len += types.clone().map(size).sum::<usize>();
+        let types: Vec<_> = holdings.into_iter().flat_map(|(_, types)| types).collect();
+        for held in &types {
+            size.add(
+                held.resources.len(),
+                if with_contents { bytes_of(held) } else { 0 },
+            )?;
         }
-        if len > MAX_BYTES {
+        nodes.push((node, types));
+    }
+    let config_of = move |(node, types): (NodeStatus, Vec<Holdings>)| {
+        let resources = types
+            .iter()
+            .flat_map(|held| describe(&node, held, with_contents));
+        ClientConfig {
+            node: Some(describe_node(node.node())),
+            generic_xds_configs: resources.collect(),
+            client_scope: node.id().to_owned(),
+            ..ClientConfig::default()
+        }
+    };
+    let configs = place.run(move || nodes.into_iter().map(config_of).collect());
+    Ok(configs.await)
+}
+
+#[derive(Default)]
+struct ResponseSize {
+    resources: usize,
+    bytes: usize,
+}
+
+impl ResponseSize {
+    fn add(&mut self, resources: usize, bytes: usize) -> Result<(), Status> {
+        self.resources += resources;
+        self.bytes += bytes;
+        if self.resources > MAX_RESOURCES {
+            let text = format!("more than {MAX_RESOURCES} resources: match fewer nodes");
+            return Err(Status::resource_exhausted(text));
+        }
+        if self.bytes > MAX_BYTES {
             let text = "too many resources: match fewer nodes, or set exclude_resource_contents";
             return Err(Status::resource_exhausted(text));
         }
-        let types = types.flat_map(|held| describe(&node, held, with_contents));
-        config.push(ClientConfig {
-            node: Some(describe_node(node.node())),
-            generic_xds_configs: types.collect(),
-            client_scope: node.id().to_owned(),
-            ..ClientConfig::default()
-        });
+        Ok(())
     }
-    Ok(config)
 }
 
 /// Whether the server can evaluate the matcher. A matcher that it ignored would return other nodes than requested.
@@ -235,7 +271,7 @@ fn matches(matcher: &NodeMatcher, id: &str) -> bool {
     }
 }
 
-fn size(holdings: &Holdings) -> usize {
+fn bytes_of(holdings: &Holdings) -> usize {
     let resources = holdings.resources.iter();
     let resources = resources.filter_map(|held| held.resource.as_ref());
     resources.map(|resource| resource.body().len()).sum()

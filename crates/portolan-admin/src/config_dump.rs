@@ -1,20 +1,22 @@
 //! `GET /config_dump`: the resources of a node, in the form of Envoy's own admin interface.
 
+use std::fmt::Write as _;
 use std::time::Duration;
 
 use axum::extract::State;
+use axum::response::IntoResponse;
 use http::Uri;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, SECRET,
 };
 use portolan_core::{Resource, TypeUrl};
 use portolan_files::Printer;
-use portolan_server::{HeldResource, HoldingState, Holdings, XdsServer};
-use serde_json::{Map, Value, json};
+use portolan_server::{Blocking, HeldResource, HoldingState, Holdings, XdsServer};
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::query::Query;
-use crate::reply::{Json, Problem};
+use crate::reply::{self, Problem};
 
 /// How long a busy stream can take to report its resources.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -22,7 +24,10 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// Answers `GET /config_dump?node_id=ID`.
-pub(crate) async fn get(State(xds): State<XdsServer>, uri: Uri) -> Result<Json<Value>, Problem> {
+pub(crate) async fn get(
+    State((xds, blocking)): State<(XdsServer, Blocking)>,
+    uri: Uri,
+) -> Result<impl IntoResponse, Problem> {
     let id = Query::of(&uri).get("node_id");
     let id = id.ok_or_else(|| Problem::invalid("the parameter node_id is missing"))?;
     let holdings = timeout(PATIENCE, xds.status().holdings(&id)).await;
@@ -38,8 +43,7 @@ pub(crate) async fn get(State(xds): State<XdsServer>, uri: Uri) -> Result<Json<V
             "the configuration of this node is too large",
         ));
     }
-    let dump = tokio::task::spawn_blocking(move || dump(&types));
-    Ok(Json(dump.await.expect("printing resources does not panic")))
+    Ok(reply::json(blocking.run(move || dump(&types)).await))
 }
 
 /// The list of a type in a dump.
@@ -110,25 +114,31 @@ const fn section(
     }
 }
 
-fn dump(types: &[Holdings]) -> Value {
-    let configs = SECTIONS.into_iter().map(|section| {
+/// Writes the JSON entry by entry, because the tree of a whole dump takes many times the memory of its text.
+fn dump(types: &[Holdings]) -> String {
+    let mut text = String::from(r#"{"configs":["#);
+    for (at, section) in SECTIONS.iter().enumerate() {
+        let comma = if at == 0 { "" } else { "," };
+        let message = section.message;
+        let _ = write!(
+            text,
+            r#"{comma}{{"@type":"type.googleapis.com/envoy.admin.v3.{message}ConfigDump""#
+        );
         let held = types
             .iter()
             .filter(|held| held.type_url == section.type_url);
         let entries = held.flat_map(|held| &held.resources);
-        let entries: Vec<_> = entries.filter_map(|held| section.describe(held)).collect();
-        let mut config = Map::new();
-        let message = format!(
-            "type.googleapis.com/envoy.admin.v3.{}ConfigDump",
-            section.message
-        );
-        config.insert("@type".to_owned(), message.into());
-        if !entries.is_empty() {
-            config.insert(section.list.to_owned(), entries.into());
+        let mut entries = entries.filter_map(|held| section.describe(held));
+        if let Some(first) = entries.next() {
+            let _ = write!(text, r#","{}":[{first}"#, section.list);
+            for entry in entries {
+                let _ = write!(text, ",{entry}");
+            }
+            text.push(']');
         }
-        Value::Object(config)
-    });
-    json!({ "configs": configs.collect::<Vec<_>>() })
+        text.push('}');
+    }
+    text + "]}"
 }
 
 impl Section {

@@ -10,17 +10,17 @@ use http::Uri;
 use portolan_cache::{PastPublication, SnapshotCacheWriter};
 use portolan_core::well_known::SECRET;
 use portolan_core::{Generation, GroupKey, Name, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_server::{NodeStatus, StreamStatus, XdsServer};
+use portolan_server::{Blocking, NodeStatus, StreamStatus, XdsServer};
 use portolan_steering::{ConfigId, Steering};
 use serde::Serialize;
 
+use crate::admin::MAX_READERS;
 use crate::api::{
     ChangeCounts, DifferenceEnd, DifferenceJson, GroupJson, GroupProblemsJson, GroupsJson,
 };
-use crate::blocking::Blocking;
 use crate::diagnoses::{Origins, lines, titles};
 use crate::findings::Findings;
-use crate::history::Types;
+use crate::history::{Contents, Types};
 use crate::query::Query;
 use crate::reply::{Json, Problem};
 use crate::secret_summary::SecretSummary;
@@ -136,7 +136,7 @@ impl Groups {
         Self {
             store,
             origins,
-            blocking: Blocking::new(),
+            blocking: Blocking::new(MAX_READERS),
         }
     }
 
@@ -236,8 +236,9 @@ pub(crate) fn label(snapshot: &Snapshot) -> Option<String> {
 /// Answers `GET /api/v1/groups/{name}`.
 pub(crate) async fn get(
     State(groups): State<Arc<Groups>>,
-    Path(name): Path<String>,
+    name: Option<Path<String>>,
 ) -> Result<Json<GroupDetails>, Problem> {
+    let name = name.map(|Path(name)| name).unwrap_or_default();
     let read = |groups: &Groups| {
         let diagnoses = groups.origins.diagnoses();
         // The cache has no group without nodes, but that can have a history, or a problem in its source.
@@ -416,6 +417,7 @@ pub(crate) async fn diff(
     let query = Query::of(&uri);
     let number = |name| query.get(name).map(|_| query.number(name)).transpose();
     let (from, to) = (number("from")?, number("to")?);
+    let contents = Contents::requested_by(&query);
     let read = move |groups: &Groups| {
         let mut publications = groups.publications(&name)?;
         let newest = publications
@@ -433,7 +435,11 @@ pub(crate) async fn diff(
             found.ok_or_else(|| Problem::not_found(format!("publication {number} is not stored")))
         };
         let end = |number| find(number).map(|past| (DifferenceEnd::Publication(number), past));
-        Ok(DifferenceJson::between([end(from)?, end(to)?], Types::All))
+        Ok(DifferenceJson::between(
+            [end(from)?, end(to)?],
+            Types::All,
+            contents,
+        ))
     };
     groups.run(read).await
 }

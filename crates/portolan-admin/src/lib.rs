@@ -19,7 +19,6 @@
 mod admin;
 #[doc(hidden)]
 pub mod api;
-mod blocking;
 mod client_status;
 mod commands;
 mod compare;

@@ -49,6 +49,9 @@ pub struct ResourceChangeJson {
     pub change: String,
     pub before: Option<Value>,
     pub after: Option<Value>,
+    /// Whether the unchanged list elements in `before` and `after` have only their names.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub abridged: bool,
     /// `None` from an earlier release.
     pub fields: Option<Vec<FieldChangeJson>>,
     #[serde(default)]

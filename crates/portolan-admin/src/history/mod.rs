@@ -28,11 +28,12 @@ use axum::routing::get;
 use http::Uri;
 use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
+use portolan_server::Blocking;
 use portolan_steering::{
     ConfigId, GroupStatus, ModelChange, QuarantineStatus, Reception, Steering,
 };
 
-pub(crate) use self::difference::Types;
+pub(crate) use self::difference::{Contents, Types};
 pub use self::drains::drains_between;
 pub(crate) use self::drains::{DrainedListener, delayed_listeners, drained_listeners};
 pub use self::fields::fields_between;
@@ -40,7 +41,6 @@ use self::nodes::GroupNodes;
 pub(crate) use self::updates::is_configuration;
 use self::updates::{describe_updates, published_updates, steered_updates};
 use crate::api::{ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach};
-use crate::blocking::Blocking;
 use crate::fleet::Fleet;
 use crate::groups::{GroupStore, label};
 use crate::query::Query;
@@ -375,7 +375,11 @@ impl Entry {
     pub(crate) fn preview_of_quarantined(&self) -> Option<DifferenceJson> {
         Some(DifferenceJson {
             also_changed: None,
-            ..self.difference([&self.without_quarantined()?, &self.snapshot], self)
+            ..self.difference(
+                [&self.without_quarantined()?, &self.snapshot],
+                self,
+                Contents::Abridged,
+            )
         })
     }
 
@@ -387,6 +391,10 @@ impl Entry {
 
     /// The change for the nodes. A command sends no quarantined change, and changes no other type.
     pub(crate) fn preview_to(&self, to: &Self) -> DifferenceJson {
+        self.difference_as_sent(to, Contents::Abridged)
+    }
+
+    fn difference_as_sent(&self, to: &Self, contents: Contents) -> DifferenceJson {
         let [old, new] = [self, to].map(|entry| {
             entry
                 .without_quarantined()
@@ -394,14 +402,19 @@ impl Entry {
         });
         DifferenceJson {
             also_changed: None,
-            ..self.difference([&old, &new], to)
+            ..self.difference([&old, &new], to, contents)
         }
     }
 
-    fn difference(&self, [old, new]: [&Snapshot; 2], to: &Self) -> DifferenceJson {
+    fn difference(
+        &self,
+        [old, new]: [&Snapshot; 2],
+        to: &Self,
+        contents: Contents,
+    ) -> DifferenceJson {
         let [from, to] = [self, to].map(|entry| DifferenceEnd::Configuration(entry.json.id));
         let types = Types::Configuration(self.steering.as_ref());
-        DifferenceJson::between([(from, old), (to, new)], types)
+        DifferenceJson::between([(from, old), (to, new)], types, contents)
     }
 }
 
@@ -443,9 +456,10 @@ async fn diff(
         let query = Query::of(&uri);
         let from = history.find(query.get("from").as_deref().unwrap_or("previous"))?;
         let to = history.find(query.get("to").as_deref().unwrap_or("model"))?;
+        let contents = Contents::requested_by(&query);
         Ok(Json(match query.get("as_sent") {
-            Some(_) => from.preview_to(to),
-            None => from.difference([&from.snapshot, &to.snapshot], to),
+            Some(_) => from.difference_as_sent(to, contents),
+            None => from.difference([&from.snapshot, &to.snapshot], to, contents),
         }))
     };
     blocking.run(read).await

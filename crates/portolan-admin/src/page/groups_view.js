@@ -72,7 +72,7 @@ function groupRow(group) {
           tabindex: -1,
           title: group.name,
         },
-        shorten(group.name),
+        shorten(group.name) || '""',
       ),
     ),
     h(

@@ -68,3 +68,29 @@ async fn csds_has_one_configuration_per_node_with_its_error() {
     let unknown = csds.fetch_client_status(by_id(MatchPattern::SafeRegex(Default::default())));
     assert_eq!(unknown.await.unwrap_err().code(), Code::InvalidArgument);
 }
+
+#[tokio::test]
+async fn csds_refuses_too_many_resources_also_without_their_contents() {
+    let bed = Bed::new();
+    let clusters = (0..10_001).map(|at| build::eds_cluster(format!("c{at}")).to_resource());
+    bed.publish("edge", clusters);
+    let mut clients = Vec::new();
+    for number in 0..50 {
+        let mut client = connect(&bed.xds, &format!("edge-{number}"), "edge").await;
+        client.subscribe(&CLUSTER, &["*"]);
+        client.accept().await.unwrap();
+        clients.push(client);
+    }
+    let mut csds = ClientStatusDiscoveryServiceClient::new(bed.local_routes());
+    let without_contents = |request| ClientStatusRequest {
+        exclude_resource_contents: true,
+        ..request
+    };
+    let all = without_contents(ClientStatusRequest::default());
+    let refusal = csds.fetch_client_status(all).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+
+    let one = without_contents(by_id(MatchPattern::Exact("edge-7".to_owned())));
+    let one = csds.fetch_client_status(one).await.unwrap().into_inner();
+    assert_eq!(one.config[0].generic_xds_configs.len(), 10_001);
+}

@@ -67,3 +67,40 @@ async fn a_group_has_its_publications_with_their_differences_and_acks() {
         assert_eq!(response.status(), StatusCode::NOT_FOUND);
     }
 }
+
+#[tokio::test]
+async fn the_group_with_the_empty_name_has_its_routes() {
+    let bed = Bed::new();
+    for name in ["old", "new"] {
+        bed.publish("", [build::eds_cluster(name).to_resource()]);
+    }
+    let group = bed.json("/api/v1/groups/").await;
+    assert_eq!(group["name"], "");
+    assert_eq!(group["resources"][0]["name"], "new");
+    let diff = bed.json("/api/v1/groups//diff").await;
+    assert_eq!(diff["changes"][0]["name"], "new");
+}
+
+#[tokio::test]
+async fn a_large_resource_is_abridged_unless_the_request_has_whole() {
+    let bed = Bed::new();
+    for cluster in ["old", "new"] {
+        let hosts = (0..100).map(|at| {
+            let route = build::prefix_route("/".repeat(400), if at == 7 { cluster } else { "web" });
+            build::virtual_host(format!("h{at}"), [format!("h{at}")], [route])
+        });
+        bed.publish(
+            "edge",
+            [build::route_configuration("routes", hosts).to_resource()],
+        );
+    }
+    for (query, domains) in [("", json!(null)), ("?whole", json!(["h0"]))] {
+        let diff = bed.json(&format!("/api/v1/groups/edge/diff{query}")).await;
+        let hosts = &diff["changes"][0]["after"]["virtual_hosts"];
+        assert_eq!(
+            (&hosts[0]["name"], &hosts[0]["domains"]),
+            (&json!("h0"), &domains)
+        );
+        assert_eq!(hosts[7]["routes"][0]["route"]["cluster"], "new");
+    }
+}
