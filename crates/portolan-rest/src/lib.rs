@@ -44,6 +44,7 @@
 //! A request can have 4 MiB and 100,000 values, and must arrive within 10 s. A node without a snapshot gets the status 503.
 
 mod call;
+mod conversion;
 mod leases;
 mod problem;
 mod request;
@@ -58,7 +59,9 @@ use axum::routing::post;
 use http::{StatusCode, header};
 use portolan_server::XdsServer;
 use portolan_server::service::{Cds, Ecds, Eds, Lds, Rds, Rtds, Sds, ServiceKind, Srds};
+use prost::Message as _;
 
+use crate::conversion::Conversion;
 use crate::problem::Problem;
 use crate::request::RequestReader;
 
@@ -73,11 +76,15 @@ pub fn routes(xds: &XdsServer) -> Router {
         .route("/v3/discovery:secrets", post(discover::<Sds>))
         .route("/v3/discovery:runtime", post(discover::<Rtds>))
         .route("/v3/discovery:extension_configs", post(discover::<Ecds>))
-        .with_state((xds.clone(), RequestReader::new()))
+        .with_state((
+            xds.clone(),
+            RequestReader::new(),
+            Conversion::of_responses(),
+        ))
 }
 
 async fn discover<K: ServiceKind>(
-    State((xds, reader)): State<(XdsServer, RequestReader)>,
+    State((xds, reader, conversion)): State<(XdsServer, RequestReader, Conversion)>,
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -88,7 +95,9 @@ async fn discover<K: ServiceKind>(
     if is_unchanged && !response.resources.iter().any(leases::has_lease) {
         return Ok(StatusCode::NOT_MODIFIED.into_response());
     }
-    let json = portolan_files::to_json(&response).map_err(|error| call::failed(&error))?;
+    let len = response.encoded_len();
+    let json = conversion.run(len, move || portolan_files::to_json(&response));
+    let json = json.await.map_err(|error| call::failed(&error))?;
     let headers = [(header::CONTENT_TYPE, "application/json")];
     Ok((headers, json).into_response())
 }

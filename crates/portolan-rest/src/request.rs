@@ -7,9 +7,10 @@ use axum::body::Body;
 use http::StatusCode;
 use http_body_util::BodyExt;
 use portolan_types::envoy::service::discovery::v3::DiscoveryRequest;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use crate::conversion::Conversion;
 use crate::problem::Problem;
 
 /// The maximum size of a request in bytes. Envoy's node has about 100 kB, and each name is part of the request.
@@ -23,25 +24,36 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Clones share the memory.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestReader(Arc<Semaphore>);
+pub(crate) struct RequestReader {
+    memory: Arc<Semaphore>,
+    conversion: Conversion,
+}
 
 impl RequestReader {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(MAX_UNREAD)))
+        Self {
+            memory: Arc::new(Semaphore::new(MAX_UNREAD)),
+            conversion: Conversion::of_requests(),
+        }
     }
 
     pub(crate) async fn read(&self, body: Body) -> Result<DiscoveryRequest, Problem> {
-        let json = timeout(TIMEOUT, self.collect(body)).await.map_err(|_| {
+        let (json, memory) = timeout(TIMEOUT, self.collect(body)).await.map_err(|_| {
             let text = format!("the request is incomplete after {TIMEOUT:?}");
             Problem::new(StatusCode::REQUEST_TIMEOUT, text)
         })??;
-        portolan_files::from_json(&json).map_err(invalid)
+        let len = json.len();
+        let parse = move || {
+            let _memory = memory;
+            portolan_files::from_json(&json).map_err(invalid)
+        };
+        self.conversion.run(len, parse).await
     }
 
-    async fn collect(&self, mut body: Body) -> Result<Vec<u8>, Problem> {
+    async fn collect(&self, mut body: Body) -> Result<(Vec<u8>, OwnedSemaphorePermit), Problem> {
         let reserve = |len: usize| {
             let text = "too many requests are incomplete";
-            let permit = self.0.try_acquire_many(len as u32);
+            let permit = Arc::clone(&self.memory).try_acquire_many_owned(len as u32);
             permit.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, text))
         };
         let mut json = Vec::new();
@@ -55,7 +67,7 @@ impl RequestReader {
             memory.merge(reserve(data.len())?);
             json.extend_from_slice(&data);
         }
-        Ok(json)
+        Ok((json, memory))
     }
 }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -176,5 +177,36 @@ async fn only_a_local_client_can_poll_a_private_key() {
         let request = request.body(Body::from(body.clone())).unwrap();
         let response = portolan_rest::routes(&xds).call(request).await.unwrap();
         assert_eq!(response.status(), expected, "{ip:?}");
+    }
+}
+
+#[test]
+fn only_large_messages_are_converted_on_the_blocking_pool() {
+    let (writer, reader) = SnapshotCache::new(NodeId::default()).split();
+    for (node, clusters) in [("small", 1), ("large", 1_000)] {
+        let mut snapshot = Snapshot::builder();
+        for at in 0..clusters {
+            snapshot.add(&build::eds_cluster(format!("c{at}"))).unwrap();
+        }
+        let _ = writer.set(&node.to_owned(), snapshot.build());
+    }
+    for (node, padding, expected) in [("small", 0, 0), ("large", 0, 1), ("small", 1 << 20, 1)] {
+        // This runtime has no threads but those of its blocking pool.
+        let threads = Arc::new(AtomicUsize::new(0));
+        let started = Arc::clone(&threads);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .on_thread_start(move || {
+                started.fetch_add(1, Ordering::Relaxed);
+            })
+            .build()
+            .unwrap();
+        let request = json!({ "node": { "id": node } }).to_string() + &" ".repeat(padding);
+        let (status, _) = runtime.block_on(async {
+            let xds = XdsServer::builder(Arc::new(reader.clone())).build();
+            post(&xds, "/v3/discovery:clusters", request).await
+        });
+        assert_eq!(status, StatusCode::OK);
+        assert_eq!(threads.load(Ordering::Relaxed), expected, "{node}");
     }
 }
