@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use portolan::consistency::Severity;
+use portolan::core::Snapshot;
 use portolan_files::{FileFormat, SubscriptionError, SubscriptionFiles};
 
 use crate::files::FileOptions;
@@ -16,7 +17,7 @@ use crate::print::{complain, say};
 ///
 /// The directory is read and checked as by `portolan serve`, but a file without a value is an error. Run the command again after each change: it replaces the changed
 /// files by atomic moves, new clusters before their routes and removed clusters last. `portolan bootstrap --files` prints the
-/// bootstrap for these files.
+/// bootstrap for these files. A run waits until an earlier one for the same output has ended, and then reads the directory.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// The directory with the resources.
@@ -59,7 +60,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
-    let folders =
+    let mut folders =
         Folders::load(&args.directory, &args.options).map_err(|error| error.to_string())?;
     if is_read_again(&args) {
         return Err(
@@ -67,11 +68,65 @@ fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
                 .into(),
         );
     }
+    // The lock creates the output directory, which a failing run must not do.
+    if let Err(error) = snapshot_of(&folders, &args) {
+        print_findings(&folders);
+        return Err(error.into());
+    }
+
+    let mut files = SubscriptionFiles::new(&args.to)?
+        .with_format(file_format(args.binary))
+        .with_warming_time(args.warming_time)
+        .with_grace_period(args.grace_period);
+    if let Some(path) = &args.path_for_envoy {
+        files = files.with_path_for_envoy(path);
+    }
+    if args.allow_mass_deletion {
+        files = files.allow_mass_deletion();
+    }
+    // Only files that were read under the lock are at least as new as those of each earlier run.
+    let lock = files.lock()?;
+    folders
+        .reload()
+        .map_err(|error| format!("{}: {error}", args.directory.display()))?;
+    print_findings(&folders);
+    let snapshot = snapshot_of(&folders, &args)?;
+
+    // Before the files change, because a running Envoy reads them at once.
+    let subscriptions = files.subscriptions(snapshot);
+    if let Some(warning) = inotify_warning(subscriptions, inotify_limit()) {
+        complain(warning);
+    }
+    let written = files
+        .write_locked(snapshot, &lock)
+        .map_err(|error| match error {
+            SubscriptionError::MassDeletion(_) => {
+                format!("{error}; --allow-mass-deletion permits it")
+            }
+            error => error.to_string(),
+        })?;
+    for (verb, paths) in [
+        ("wrote", written.replaced()),
+        ("deleted", written.removed()),
+    ] {
+        for path in paths {
+            say(format_args!("{verb} {}", args.to.join(path).display()));
+        }
+    }
+    let len = snapshot.len();
+    say(format_args!("{}: {len} resources", args.to.display()));
+    Ok(())
+}
+
+fn print_findings(folders: &Folders) {
     let mut found = folders.findings();
     found.retain(|found| found.severity != Severity::Info);
     folders.locate(&mut found);
     found.iter().for_each(complain);
+}
 
+/// The resources to write, or the reason why there are none.
+fn snapshot_of<'f>(folders: &'f Folders, args: &Args) -> Result<&'f Snapshot, String> {
     let names: Vec<_> = folders.groups().filter_map(|(name, _)| name).collect();
     let hint = match names.len() {
         0 => String::new(),
@@ -84,43 +139,13 @@ fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
     let group = group.ok_or_else(|| format!("--group names no folder with resources{hint}"))?;
     if let Some(reason) = group.verdict().obstacle() {
         let hint = if args.group.is_none() { &*hint } else { "" };
-        return Err(format!("nothing is written, because {reason}{hint}").into());
+        return Err(format!("nothing is written, because {reason}{hint}"));
     }
     // Unlike `serve`, this command does not know the resources that the file had.
     if group.has_blank_file() || folders.shared().has_blank_file() {
         return Err("nothing is written, because a file has no value, and a program may still be writing it".into());
     }
-
-    let mut files = SubscriptionFiles::new(&args.to)?
-        .with_format(file_format(args.binary))
-        .with_warming_time(args.warming_time)
-        .with_grace_period(args.grace_period);
-    if let Some(path) = args.path_for_envoy {
-        files = files.with_path_for_envoy(path);
-    }
-    if args.allow_mass_deletion {
-        files = files.allow_mass_deletion();
-    }
-    // Before the files change, because a running Envoy reads them at once.
-    let subscriptions = files.subscriptions(group.snapshot());
-    if let Some(warning) = inotify_warning(subscriptions, inotify_limit()) {
-        complain(warning);
-    }
-    let written = files.write(group.snapshot()).map_err(|error| match error {
-        SubscriptionError::MassDeletion(_) => format!("{error}; --allow-mass-deletion permits it"),
-        error => error.to_string(),
-    })?;
-    for (verb, paths) in [
-        ("wrote", written.replaced()),
-        ("deleted", written.removed()),
-    ] {
-        for path in paths {
-            say(format_args!("{verb} {}", args.to.join(path).display()));
-        }
-    }
-    let len = group.snapshot().len();
-    say(format_args!("{}: {len} resources", args.to.display()));
-    Ok(())
+    Ok(group.snapshot())
 }
 
 /// The number of inotify instances that all processes of a user may have. If this system has no such limit, Envoy runs on another

@@ -7,8 +7,10 @@ use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan::core::TypeUrl;
+use serde::Serialize;
 
 use self::queue::Stream;
+use crate::terminal::escape;
 
 static IS_LOGGED: AtomicBool = AtomicBool::new(false);
 
@@ -31,6 +33,12 @@ pub(crate) fn say(line: impl Display) {
         to_stderr(format_args!("cannot print: {error}"));
         std::process::exit(2);
     }
+}
+
+/// JSON leaves some control characters as they are. Their escapes have the same meaning.
+pub(crate) fn print_json(value: &impl Serialize) {
+    let text = format!("{:#}", serde_json::json!(value));
+    say(Vec::from_iter(text.lines().map(escape)).join("\n"));
 }
 
 /// Prints a line to standard error, or to the log.

@@ -6,7 +6,7 @@ use portolan::consistency::Severity;
 use serde_json::{Value, json};
 
 use crate::findings::Found;
-use crate::print::{complain, say};
+use crate::print::{complain, print_json, say};
 use crate::terminal::escape;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -54,7 +54,7 @@ impl Report {
 
     pub(super) fn print(&self, format: Format) {
         if format == Format::Json {
-            return say(format_args!("{:#}", self.json()));
+            return print_json(&self.json());
         }
         for found in &self.findings {
             match format {

@@ -35,9 +35,13 @@ impl Assumptions {
         !self.harmless_filters.is_empty()
     }
 
-    pub(super) fn evaluator(&self, snapshot: &Snapshot) -> Evaluator {
+    /// `similar` is an evaluator whose decoded resources the new one can share.
+    pub(super) fn evaluator(&self, snapshot: &Snapshot, similar: Option<&Evaluator>) -> Evaluator {
         let clusters = self.external_clusters(snapshot).into_iter();
-        let evaluator = clusters.fold(Evaluator::new(snapshot), Evaluator::with_external_cluster);
+        let evaluator = clusters.fold(
+            Evaluator::reusing(snapshot, similar),
+            Evaluator::with_external_cluster,
+        );
         let filters = self.harmless_filters.iter();
         filters.fold(evaluator, Evaluator::with_harmless_filter)
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use portolan::core::Snapshot;
 use portolan::core::well_known::CLUSTER;
-use portolan::explain::{Impact, RequestChangeKind};
+use portolan::explain::{Evaluator, Impact, RequestChangeKind};
 use portolan::resources::reflect::named_fields;
 use portolan::types::Any;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
@@ -47,12 +47,16 @@ impl Comparison {
         if sides[0].differ_in_dropped_fields(sides[1]) {
             all.gaps.insert(DROPPED_FIELDS.to_owned());
         }
+        // Most folders have the shared listeners and routes, so each side decodes these once.
+        let mut previous: Option<[Evaluator; 2]> = None;
         for &group in groups {
             let [old, new] = sides.map(|side| side.snapshot(group));
-            let impact = assumptions
-                .evaluator(old)
-                .compare(&assumptions.evaluator(new));
-            let json = with_places_and_values(&impact, sides, group);
+            let [before, after] = [(0, old), (1, new)].map(|(side, snapshot)| {
+                assumptions.evaluator(snapshot, previous.as_ref().map(|both| &both[side]))
+            });
+            let impact = before.compare(&after);
+            previous = Some([before, after]);
+            let json = with_values(&impact);
             // A change of the shared files appears in each folder.
             let label = (groups.len() > 1).then_some(group);
             add(
@@ -96,11 +100,36 @@ impl Comparison {
                 }
             }
         }
+        all.locate(sides, groups);
         if let [Some(old), Some(new)] = sides.map(ConfigFiles::bootstrap) {
             all.other_resources
                 .extend(changed_sections([old, new]).into_iter().map(Value::from));
         }
         all
+    }
+
+    /// Adds the files and lines. All groups share this step, because it parses the files again.
+    fn locate(&mut self, sides: [&ConfigFiles; 2], groups: &BTreeSet<Option<&str>>) {
+        // An entry has the steps of its first group. It lists no group if there is only one.
+        let group_of = |entry: &Value| match list(entry, "groups").first() {
+            Some(first) => groups
+                .iter()
+                .find(|group| **group == first.as_str())
+                .copied()
+                .flatten(),
+            None => groups.first().copied().flatten(),
+        };
+        for (files, side) in sides.into_iter().zip(["before", "after"]) {
+            let mut steps = Vec::new();
+            for change in &mut self.changes {
+                let group = group_of(change);
+                steps.extend(elements(&mut change[side]["steps"]).map(|step| (group, step)));
+            }
+            for edit in &mut self.edits {
+                steps.push((group_of(edit), &mut edit[side]));
+            }
+            files.locate(steps.into_iter());
+        }
     }
 
     pub(super) fn kinds(&self) -> impl Iterator<Item = &str> {
@@ -121,17 +150,8 @@ pub(super) fn rank(kind: &str) -> usize {
         .unwrap_or_default()
 }
 
-fn with_places_and_values(impact: &Impact, sides: [&ConfigFiles; 2], group: Option<&str>) -> Value {
+fn with_values(impact: &Impact) -> Value {
     let mut json = json!(impact);
-    for (files, side) in sides.into_iter().zip(["before", "after"]) {
-        let steps =
-            elements(&mut json["changes"]).flat_map(|change| elements(&mut change[side]["steps"]));
-        files.locate(group, steps);
-        files.locate(
-            group,
-            elements(&mut json["edits"]).map(|edit| &mut edit[side]),
-        );
-    }
     for (at, edit) in elements(&mut json["edits"]).enumerate() {
         edit["values"] = values::describe(impact.edited_messages(at)).into();
     }
@@ -158,7 +178,10 @@ fn add(all: &mut Vec<Value>, entries: &[Value], group: Option<Option<&str>>, fie
             all.push(entry.clone());
             all.len() - 1
         });
-        all[at]["groups"] = [list(&all[at], "groups"), &[json!(group)]].concat().into();
+        match all[at]["groups"].as_array_mut() {
+            Some(groups) => groups.push(json!(group)),
+            None => all[at]["groups"] = json!([group]),
+        }
     }
 }
 

@@ -119,7 +119,7 @@ impl ExpectationFile {
         assumptions: &Assumptions,
         is_meant: impl Fn(Option<&str>) -> bool,
     ) -> Vec<Found> {
-        let evaluator = assumptions.evaluator(snapshot);
+        let evaluator = assumptions.evaluator(snapshot, None);
         let mut found = Vec::new();
         let mut relied_on = BTreeSet::new();
         for (at, row) in self.rows.iter().filter(|(_, row)| is_meant(row.group())) {

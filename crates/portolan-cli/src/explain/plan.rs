@@ -17,7 +17,7 @@ use super::source::ConfigFiles;
 use super::unfollowed::unfollowed_sources;
 use crate::files::FileOptions;
 use crate::findings::Found;
-use crate::print::{complain, say};
+use crate::print::{complain, print_json, say};
 
 /// The exit code if no change fails the plan, but the search has gaps or cannot judge a change.
 const INCOMPLETE: u8 = 3;
@@ -87,7 +87,7 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
     plan["errors"] = findings.errors.iter().map(Found::json).collect();
     plan["warnings"] = findings.warnings.iter().map(Found::json).collect();
     if args.json {
-        say(format_args!("{plan:#}"));
+        print_json(&plan);
     } else if args.markdown {
         say(plan_text::markdown(&plan, &findings, &unfollowed));
     } else {

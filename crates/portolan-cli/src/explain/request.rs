@@ -12,7 +12,7 @@ use super::source::{ConfigFiles, place};
 use super::unfollowed::unfollowed_sources;
 use crate::files::FileOptions;
 use crate::findings::some_of;
-use crate::print::{complain, say};
+use crate::print::{complain, print_json, say};
 use crate::remote::{Remote, RemoteArgs, encode, uncoded};
 use crate::terminal::escape;
 
@@ -83,7 +83,7 @@ struct IgnoredCurlFlags {
 
 pub(crate) fn request(args: &RequestArgs) -> ExitCode {
     match explanation(args) {
-        Ok(explanation) if args.remote.json => say(format_args!("{explanation:#}")),
+        Ok(explanation) if args.remote.json => print_json(&explanation),
         Ok(explanation) => say(describe(&explanation, args.all)),
         Err(error) => return fail(&error),
     }
@@ -122,12 +122,10 @@ fn explanation(args: &RequestArgs) -> Result<Value, String> {
         ));
     }
     let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
-    let evaluator = assumptions.evaluator(files.snapshot(group));
+    let evaluator = assumptions.evaluator(files.snapshot(group), None);
     let mut explanation = json!(evaluator.explain(&request));
-    files.locate(
-        group,
-        explanation["steps"].as_array_mut().into_iter().flatten(),
-    );
+    let steps = explanation["steps"].as_array_mut().into_iter().flatten();
+    files.locate(steps.map(|step| (group, step)));
     Ok(explanation)
 }
 

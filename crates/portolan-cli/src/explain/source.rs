@@ -166,25 +166,25 @@ impl ConfigFiles {
         }
     }
 
-    /// Adds `file` and `line` to the sources of these steps.
-    pub(super) fn locate<'v>(
+    /// Adds `file` and `line` to the sources of these steps, each of which has its group. It parses their files again.
+    pub(super) fn locate<'g, 'v>(
         &self,
-        group: Option<&str>,
-        steps: impl Iterator<Item = &'v mut Value>,
+        steps: impl Iterator<Item = (Option<&'g str>, &'v mut Value)>,
     ) {
-        let mut sources: Vec<_> = steps.filter_map(|step| step.get_mut("source")).collect();
-        let of_source = |source: &&mut Value| {
+        let sources = steps.filter_map(|(group, step)| Some((group, step.get_mut("source")?)));
+        let sources: Vec<_> = sources.collect();
+        let of_source = |(group, source): &(Option<&str>, &mut Value)| {
             let [url, name, path] =
                 ["type", "name", "path"].map(|field| source[field].as_str().unwrap_or_default());
             let (url, name) = (TypeUrl::from(url), Name::from(name));
-            let place = self.place(group, &url, &name);
+            let place = self.place(*group, &url, &name);
             let mut found = Found::new(Severity::Info, "", "").at(place);
             path.clone_into(&mut found.field);
             found
         };
         let mut found: Vec<_> = sources.iter().map(of_source).collect();
         self.locate_fields(&mut found);
-        for (source, found) in sources.iter_mut().zip(found) {
+        for ((_, source), found) in sources.into_iter().zip(found) {
             if let Some((file, (line, _))) = found.file.zip(found.position) {
                 source["file"] = file.to_string_lossy().into();
                 source["line"] = line.into();

@@ -47,6 +47,15 @@ impl Directory {
             &mut folders,
         )?;
         for folder in folders {
+            // Two such names can have the same text form, and no node can name either.
+            let Some(name) = folder.to_str() else {
+                if self.has_entries(&folder) {
+                    let skipped = Entry::Skipped("its name is not UTF-8, so no node can name it");
+                    let shared = listing.entry(None).or_default();
+                    shared.insert(self.path.join(&folder), skipped);
+                }
+                continue;
+            };
             let mut entries = Entries::new();
             let mut nested = Vec::new();
             if let Err(error) = self.list_folder(&folder, &mut entries, &mut nested) {
@@ -62,7 +71,7 @@ impl Directory {
                 entries.insert(path, entry);
             }
             if !entries.is_empty() {
-                listing.insert(Some(folder.to_string_lossy().into_owned()), entries);
+                listing.insert(Some(name.to_owned()), entries);
             }
         }
         Ok(listing)
@@ -85,13 +94,14 @@ impl Directory {
         folders: &mut Vec<PathBuf>,
     ) -> io::Result<()> {
         for entry in fs::read_dir(self.path.join(folder))? {
-            let relative = folder.join(entry?.file_name());
+            let listed = entry?;
+            let relative = folder.join(listed.file_name());
             if is_ignored(&self.exclude, &relative) {
                 continue;
             }
             let path = self.path.join(&relative);
             let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-            let entry = match (fs::metadata(&path), extension.to_str()) {
+            let entry = match (metadata(&listed), extension.to_str()) {
                 (Err(error), Some("json" | "yaml" | "yml")) => Entry::Unreadable(error.to_string()),
                 // The target of a broken link may be a folder, whose nodes must not count as nodes without one.
                 (Err(_), _) => {
@@ -114,6 +124,15 @@ impl Directory {
             entries.insert(path, entry);
         }
         Ok(())
+    }
+}
+
+/// Follows a symbolic link. Any other entry is read relative to its open folder, which spares the lookup of the whole path.
+fn metadata(entry: &fs::DirEntry) -> io::Result<fs::Metadata> {
+    if entry.file_type()?.is_symlink() {
+        fs::metadata(entry.path())
+    } else {
+        entry.metadata()
     }
 }
 

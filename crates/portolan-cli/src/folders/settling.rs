@@ -28,11 +28,11 @@ impl Settling {
         let changed = scopes.filter(|scope| listing.get(scope) != self.previous.get(scope));
         let count = |scope: &Scope| (scope.clone(), self.changing.get(scope).unwrap_or(&0) + 1);
         self.changing = changed.map(count).collect();
-        self.previous.clone_from(&listing);
         if self.changing.is_empty() {
             self.changes = 0;
             return Some(listing);
         }
+        self.previous.clone_from(&listing);
         self.changes += 1;
         if self.changes <= PATIENCE {
             return None;

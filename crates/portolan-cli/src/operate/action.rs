@@ -11,10 +11,11 @@ use http::StatusCode;
 use portolan::admin::api::CommandReport;
 use serde_json::{Value, json};
 
-use super::output::{Lines, count, print_json};
+use super::output::{Lines, count};
 use super::past_time::PastTime;
 use super::progress::Watch;
 use super::{Exit, diff};
+use crate::print::print_json;
 use crate::remote::{Failure, Remote, typed, variable};
 
 /// The heading of the flags that all these commands have.

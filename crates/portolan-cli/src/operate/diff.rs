@@ -3,7 +3,8 @@
 use portolan::admin::api::{DifferenceJson, ResourceChangeJson, SteeredGroupJson};
 
 use super::Exit;
-use super::output::{Lines, print_json};
+use super::output::Lines;
+use crate::print::print_json;
 use crate::remote::{Failure, Remote, encode, typed};
 
 #[derive(Debug, clap::Args)]

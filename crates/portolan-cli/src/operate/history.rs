@@ -6,7 +6,8 @@ use portolan::admin::api::{ChangeCounts, ConfigurationJson, HistoryJson, Reach, 
 use serde_json::json;
 
 use super::Exit;
-use super::output::{Lines, age, count, parse_time, print_json};
+use super::output::{Lines, age, count, parse_time};
+use crate::print::print_json;
 use crate::remote::{Failure, Remote, encode};
 
 pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {

@@ -35,7 +35,7 @@ pub(crate) fn run(command: Command) -> ExitCode {
     };
     let exit = result.unwrap_or_else(|Failure { code, text, .. }| {
         if args.json {
-            output::print_json(&json!({ "error": text, "code": code }));
+            crate::print::print_json(&json!({ "error": text, "code": code }));
         }
         let (prefix, exit) = match code.as_deref() {
             Some("nothing_to_do" | "outdated" | "model_outdated" | "declined") => ("", Exit::Open),

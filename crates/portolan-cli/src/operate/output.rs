@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use portolan::admin::api::NoteJson;
 use portolan::core::internal::text::abbreviate;
-use serde::Serialize;
 
 use crate::print::say;
 use crate::terminal::{escape, shell_word};
@@ -105,15 +104,6 @@ impl Lines {
     pub(super) fn print_to_stderr(&self) {
         self.0.iter().for_each(|line| eprintln!("{line}"));
     }
-}
-
-/// JSON leaves some control characters as they are. Their escapes have the same meaning.
-pub(super) fn print_json(value: &impl Serialize) {
-    let lines: Vec<_> = format!("{:#}", serde_json::json!(value))
-        .lines()
-        .map(escape)
-        .collect();
-    say(lines.join("\n"));
 }
 
 /// The time that has passed, in its largest unit.

@@ -2,9 +2,9 @@
 
 use portolan::admin::api::{GroupProblemsJson, NodeStreamsJson, ProgressJson};
 
-use super::output::print_json;
 use super::overview::{FleetOverview, own_rollout};
 use super::{Exit, status_text};
+use crate::print::print_json;
 use crate::remote::{Failure, Remote, encode};
 
 /// The number of listed nodes, groups and rollouts without `--long`.

@@ -244,3 +244,113 @@ fn export_writes_a_valid_group_and_nothing_else() {
     let (_, bootstrap) = run(&files, "bootstrap --id a --files /xds", "");
     assert!(bootstrap.contains("path: /xds/cds.json"), "{bootstrap}");
 }
+
+#[test]
+fn an_export_that_waits_for_another_writes_the_newest_files() {
+    let files = directory(&[("in/clusters.json", CLUSTERS)]);
+    let output = files.path().join("out");
+    let earlier = portolan_files::SubscriptionFiles::new(&output).unwrap();
+    let lock = earlier.lock().unwrap();
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| run(&files, "export in --to out", ""));
+        // A run that ignores the lock, or that keeps what it read before, uses this time to take the old file.
+        thread::sleep(Duration::from_secs(2));
+        assert!(!output.join("cds.json").exists());
+        let newer = CLUSTERS.replace("1.5s", "7s");
+        fs::write(files.path().join("in/.new"), newer).unwrap();
+        fs::rename(
+            files.path().join("in/.new"),
+            files.path().join("in/clusters.json"),
+        )
+        .unwrap();
+        drop(lock);
+        assert_eq!(waiting.join().unwrap().0, 0);
+    });
+    let clusters = fs::read_to_string(output.join("cds.json")).unwrap();
+    assert!(clusters.contains("\"7s\""), "{clusters}");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn folders_whose_names_are_not_utf_8_are_reported_and_not_merged() {
+    use std::os::unix::ffi::OsStrExt as _;
+
+    let files = directory(&[("clusters.json", CLUSTERS)]);
+    for (name, cluster) in [(b"caf\xe9", "one"), (b"caf\xe8", "other")] {
+        let folder = files.path().join(std::ffi::OsStr::from_bytes(name));
+        fs::create_dir(&folder).unwrap();
+        write(&folder, "all.yaml", &[cluster]);
+    }
+    let (code, output) = run(&files, "check . --deny-warnings", "");
+    assert_eq!(code, 1, "{output}");
+    assert_eq!(
+        output.matches("its name is not UTF-8").count(),
+        2,
+        "{output}"
+    );
+    assert!(output.contains("2 resources: 0 errors"), "{output}");
+}
+
+#[test]
+fn json_output_escapes_the_characters_that_act_on_a_terminal() {
+    let name = r"\u009b\u202eweb";
+    let table = TABLE.replace("name: all", &format!("name: \"{name}\""));
+    let files = directory(&[
+        ("old/listener.yaml", LISTENER),
+        ("old/clusters.json", CLUSTERS),
+        ("old/routes.yaml", &table),
+        ("new/listener.yaml", LISTENER),
+        ("new/clusters.json", CLUSTERS),
+        (
+            "new/routes.yaml",
+            &table.replace("cluster: web", "cluster: api"),
+        ),
+        ("new/\u{9b}\u{202e}web.pb", ""),
+    ]);
+    for line in [
+        "check new --format json",
+        "plan old new --json",
+        "explain old http://shop/ --json",
+    ] {
+        let (_, output) = run(&files, line, "");
+        assert!(!output.contains(['\u{9b}', '\u{202e}']), "{line}");
+        assert!(output.contains(name), "{line}: {output}");
+        serde_json::from_str::<Value>(&output).unwrap();
+    }
+}
+
+#[test]
+fn a_plan_locates_shared_and_own_routes_for_each_folder() {
+    let moved = TABLE.replace("cluster: web", "cluster: api");
+    let own = format!(
+        "\n\n{}",
+        TABLE.replace(
+            "route: { cluster: web }",
+            "direct_response: { status: 403 }"
+        )
+    );
+    let files = directory(&[
+        ("old/listener.yaml", LISTENER),
+        ("old/clusters.json", CLUSTERS),
+        ("old/routes.yaml", TABLE),
+        ("new/listener.yaml", LISTENER),
+        ("new/clusters.json", CLUSTERS),
+        ("new/routes.yaml", &moved),
+        ("new/a/none.yaml", "resources: []"),
+        ("new/b/routes.yaml", &own),
+        ("new/c/none.yaml", "resources: []"),
+    ]);
+    let plan: Value = serde_json::from_str(&run(&files, "plan old new --json", "").1).unwrap();
+    let mut places = Vec::new();
+    for edit in plan["edits"].as_array().unwrap() {
+        let source = &edit["after"]["source"];
+        let file = source["file"].as_str().unwrap().replace('\\', "/");
+        places.push(json!([edit["groups"], file, source["line"]]));
+    }
+    let expected = [
+        json!([["b"], "new/b/routes.yaml", 10]),
+        json!([[null, "a", "c"], "new/routes.yaml", 8]),
+    ];
+    places.sort_by_key(Value::to_string);
+    assert_eq!(places, expected);
+}

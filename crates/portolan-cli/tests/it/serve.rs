@@ -84,6 +84,36 @@ async fn max_response_size_decides_whether_a_response_is_split() {
 }
 
 #[tokio::test]
+async fn the_flags_limit_streams_and_groups() {
+    let directory = TempDir::new().unwrap();
+    write(directory.path(), "all.yaml", &["web"]);
+    for (flag, same_group_is_served) in [("--max-streams", false), ("--max-groups", true)] {
+        let server = Server::start_with(directory.path(), &[flag, "1"]);
+        let mut first = server.client("edge").await;
+        assert_eq!(first.accept_names().await, ["web"]);
+        let refusal = async |group: &str| {
+            let channel = connect(&server.address).await.unwrap();
+            match Delta::open_as(channel, build::node("other", group), &[CLUSTER]).await {
+                Ok(mut client) => client
+                    .responses
+                    .message()
+                    .await
+                    .err()
+                    .map(|status| status.code()),
+                Err(error) => Some(error.code()),
+            }
+        };
+        let exhausted = Some(tonic::Code::ResourceExhausted);
+        assert_eq!(refusal("inner").await, exhausted, "{flag}");
+        assert_eq!(
+            refusal("edge").await.is_none(),
+            same_group_is_served,
+            "{flag}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn after_an_invalid_change_clients_keep_the_previous_resources() {
     let directory = TempDir::new().unwrap();
     let path = directory.path();
