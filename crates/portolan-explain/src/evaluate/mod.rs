@@ -27,7 +27,7 @@ use crate::model::listener_index::ListenerIndex;
 use crate::model::manager::RouteSource;
 use crate::model::readers::OpaqueReader;
 use crate::model::table::RouteTable;
-use crate::plan::{ROUTING, have_same};
+use crate::plan::{KnownNewerFields, ROUTING, have_same};
 use crate::{Explanation, HttpRequest};
 
 /// Computes what Envoy does with requests while it has a snapshot. Keep it for several requests, because it decodes
@@ -39,6 +39,7 @@ pub struct Evaluator {
     pub(crate) listeners: Arc<[ListenerModel]>,
     pub(crate) listener_index: ListenerIndex,
     tables: HashMap<String, Arc<OnceLock<Option<RouteTable>>>>,
+    pub(crate) newer_fields: Arc<KnownNewerFields>,
     /// Those of the clusters that a comparison has reached.
     cluster_readers: Mutex<HashMap<String, Vec<OpaqueReader>>>,
     /// The one that sees the most, among those of all clusters.
@@ -87,6 +88,7 @@ impl Evaluator {
             listener_index: ListenerIndex::new(&listeners),
             listeners,
             tables,
+            newer_fields: other.map_or_else(Arc::default, |other| Arc::clone(&other.newer_fields)),
             cluster_readers: Mutex::default(),
             widest_reader: OnceLock::new(),
             external_clusters: BTreeSet::new(),

@@ -44,6 +44,7 @@ pub use self::change::{RequestChange, RequestChangeKind};
 use self::edits::{Edit, Edits};
 use self::hosts::DomainExamples;
 use self::reach::{ChangedNames, changed_names};
+pub(crate) use self::unread::KnownNewerFields;
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
 use crate::model::digest;

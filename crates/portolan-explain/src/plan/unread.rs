@@ -1,7 +1,11 @@
 //! The changed bytes that no request of the search has met. Each is a gap, so that an empty plan is never silent about one.
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use portolan_core::internal::lock;
 use portolan_core::well_known::{EXTENSION_CONFIG, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST};
-use portolan_core::{Name, TypeUrl};
+use portolan_core::{Name, Resource, TypeUrl};
 use portolan_resources::reflect::{NewerField, newer_fields};
 
 use super::reach::changed_names;
@@ -14,6 +18,12 @@ const DECODED: [&str; 3] = [
     "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
     "envoy.extensions.transport_sockets.tls.v3.DownstreamTlsContext",
 ];
+
+/// The newer fields of the last searched version of each resource. Evaluators of similar snapshots share it.
+#[derive(Debug, Default)]
+pub(crate) struct KnownNewerFields(Mutex<HashMap<(TypeUrl, Name), SearchedResource>>);
+
+type SearchedResource = (Resource, Arc<[NewerField]>);
 
 impl ImpactSearch<'_> {
     pub(super) fn note_use(&mut self, type_url: TypeUrl, name: &str) {
@@ -67,11 +77,20 @@ impl ImpactSearch<'_> {
     }
 }
 
-fn newer_fields_of(side: &Evaluator, url: &TypeUrl, name: &str) -> Vec<NewerField> {
-    match side.snapshot.lookup(url, name).present() {
-        Some(resource) => newer_fields(url.as_str(), &resource.body(), &DECODED),
-        None => Vec::new(),
+fn newer_fields_of(side: &Evaluator, url: &TypeUrl, name: &Name) -> Arc<[NewerField]> {
+    let Some(resource) = side.snapshot.lookup(url, name).present() else {
+        return Arc::default();
+    };
+    let key = (url.clone(), name.clone());
+    let mut known = lock(&side.newer_fields.0);
+    if let Some((searched, fields)) = known.get(&key)
+        && searched.same_content(resource)
+    {
+        return Arc::clone(fields);
     }
+    let fields: Arc<[_]> = newer_fields(url.as_str(), &resource.body(), &DECODED).into();
+    known.insert(key, (resource.clone(), Arc::clone(&fields)));
+    fields
 }
 
 pub(super) fn short(full_name: &str) -> &str {
