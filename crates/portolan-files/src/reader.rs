@@ -14,7 +14,7 @@ use prost_reflect::MessageDescriptor;
 
 use crate::Place;
 use crate::document::Finder;
-use crate::encode::Encoder;
+use crate::encode::{Encoder, FreeFormLimit};
 use crate::foreign::{is_foreign_document, is_foreign_text};
 use crate::local_references::LocalReference;
 use crate::locate::locate;
@@ -91,7 +91,8 @@ impl Reader {
 
     /// The maximum number of keys and values that the aliases of a YAML file repeat.
     ///
-    /// A small file has lower limits: 64 such values and 1 KiB of repeated text for each of its bytes.
+    /// A small file has lower limits: 64 such values and 1 KiB of repeated text for each of its bytes. The metadata and other
+    /// untyped fields of one resource can have 250,000 values, or one for every two bytes of a larger file.
     pub const MAX_ALIASED_VALUES: usize = 4_000_000;
 
     /// A reader that knows the types of the xDS APIs.
@@ -206,7 +207,8 @@ impl Reader {
                 problems.warning(at, reason);
             }
         }
-        let encoder = Encoder::new(&self.schema, &mut problems);
+        let mut encoder = Encoder::new(&self.schema, &mut problems);
+        encoder.free_form = FreeFormLimit::of_file(text.len());
         let mut finder = Finder::new(encoder, self.default_type.as_ref());
         finder.skips_static = self.skips_static;
         finder.documents(&documents);

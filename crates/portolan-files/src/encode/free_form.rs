@@ -23,9 +23,49 @@ const ELEMENTS: u32 = 1;
 const KEY: u32 = 1;
 const VALUE: u32 = 2;
 
+/// The number of these values in one resource, unless its file is large enough to have more without aliases. Whatever decodes the
+/// resource later, such as the search for secrets, needs about 600 bytes for each.
+const MAX_VALUES: usize = 250_000;
+
+/// Counts the values of the current resource.
+pub(crate) struct FreeFormLimit {
+    count: usize,
+    max: usize,
+}
+
+impl FreeFormLimit {
+    pub(crate) const NONE: Self = Self {
+        count: 0,
+        max: usize::MAX,
+    };
+
+    /// For a file of this many bytes. A written value takes at least two.
+    pub(crate) fn of_file(len: usize) -> Self {
+        Self {
+            count: 0,
+            max: MAX_VALUES.max(len / 2),
+        }
+    }
+
+    pub(super) fn end_resource(&mut self) {
+        self.count = 0;
+    }
+}
+
 impl Encoder<'_> {
     /// Encodes a `Value`.
     pub(super) fn json(&mut self, node: &Node<'_>, out: &mut Vec<u8>) {
+        let FreeFormLimit { count, max } = self.free_form;
+        self.free_form.count += 1;
+        if count == max {
+            let reason = format!(
+                "aliases exceed the limit of {max} values in the metadata and other untyped fields of one resource"
+            );
+            self.problems.error(node.at, reason);
+        }
+        if count >= max {
+            return;
+        }
         if let Value::Tagged(_) = node.value {
             let kind = node.kind();
             let reason =

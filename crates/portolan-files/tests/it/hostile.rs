@@ -86,6 +86,28 @@ fn the_aliases_of_a_small_file_have_lower_limits() {
 }
 
 #[test]
+fn the_metadata_of_each_resource_has_a_limit_that_only_aliases_reach() {
+    let anchor = format!("[{}]", vec!["1"; 999].join(","));
+    let padded = |aliases| {
+        format!(
+            "{}\n#{}\n",
+            with_aliases(&anchor, aliases),
+            " ".repeat(9_000)
+        )
+    };
+    let error = first(padded(250).as_bytes());
+    assert!(
+        error.contains("limit of 250000 values in the metadata"),
+        "{error}"
+    );
+
+    let two = [padded(150), padded(150)].join("---\n");
+    assert_eq!(crate::read(&two).resources().len(), 2);
+    let written_out = with_aliases(&format!("[{}]", vec!["1"; 251_000].join(",")), 0);
+    assert_eq!(crate::read(&written_out).resources().len(), 1);
+}
+
+#[test]
 fn each_short_line_can_repeat_a_large_anchor() {
     let checks = vec!["{timeout: 1s, interval: 1s, tcp_health_check: {}}"; 100].join(",");
     let mut text = format!("- &a {{{CLUSTER}, name: first, health_checks: [{checks}]}}\n");
