@@ -10,23 +10,23 @@ use tokio::task::JoinHandle;
 include!("snippets/put_site.rs");
 
 /// The row of a site is its path prefix.
-const SITE: Part<VirtualHost> = Part::new("site", |host, model, _| {
+const SITE: Part<SharedVirtualHost> = Part::new("site", |host, model, _| {
     model.name_virtual_host(host);
     let prefix = model.get(SITES, host).ok_or("there is no such site")?;
     if !prefix.starts_with('/') {
         return Err("the prefix must start with /".into());
     }
-    Ok(build::virtual_host(
-        host,
-        [host],
-        [build::prefix_route(prefix, "web")],
-    ))
+    let route = build::prefix_route(prefix, "web");
+    let host = build::virtual_host(host, [host], [route]);
+    Ok(SharedVirtualHost::new(&host))
 });
 
 fn gateway(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let hosts = model.keys(SITES, "");
     let hosts = hosts.filter_map(|host| model.include_last_good(SITE, host).ok());
-    out.add(&build::route_configuration("routes", hosts))?;
+    let hosts: Vec<_> = hosts.collect();
+    let routes = build::route_configuration("routes", []);
+    out.insert(build::route_configuration_from(&routes, &hosts))?;
     Ok(())
 }
 

@@ -2,9 +2,9 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use portolan::build::SharedVirtualHost;
 use portolan::prelude::*;
 use portolan::tracked::{Part, PartState, Table, Tables};
-use portolan::types::envoy::config::route::v3::VirtualHost;
 
 const SITES: Table<String> = Table::new("sites");
 const MIN_PROXIES: usize = 2;
@@ -12,7 +12,7 @@ const MIN_PROXIES: usize = 2;
 #[derive(Clone)]
 struct Api {
     publisher: Publisher<Tables, String>,
-    site: Part<VirtualHost>,
+    site: Part<SharedVirtualHost>,
 }
 
 /// `PUT /sites/{host}`. An empty body deletes the site.
