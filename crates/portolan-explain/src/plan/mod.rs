@@ -44,6 +44,7 @@ pub use self::change::{RequestChange, RequestChangeKind};
 use self::edits::{Edit, Edits};
 use self::hosts::DomainExamples;
 use self::reach::{ChangedNames, changed_names};
+pub(crate) use self::unread::KnownNewerFields;
 use crate::budget::{Budget, CompiledBytes};
 use crate::evaluate::Detail;
 use crate::model::digest;
@@ -190,7 +191,7 @@ pub fn keeps_all_outcomes(previous: Option<&Snapshot>, next: &Snapshot) -> bool 
     })
 }
 
-fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {
+pub(crate) fn have_same(old: &Snapshot, new: &Snapshot, urls: &[TypeUrl]) -> bool {
     let nothing = ResourceSet::empty();
     urls.iter().all(|url| {
         old.set(url)

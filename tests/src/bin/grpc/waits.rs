@@ -4,7 +4,9 @@
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use portolan::consistency::Checks;
 use portolan::prelude::*;
+use portolan::resources::EnvoyReferences;
 use portolan::translator::NodeOutcome;
 use portolan::types::envoy::config::cluster::v3::cluster::LbPolicy;
 use portolan_files::GrpcBootstrap;
@@ -36,7 +38,11 @@ async fn last_cluster_is_nacked(program: &Program) -> Result<(), TestError> {
         backend: backend.address(),
         new_clusters,
     };
-    let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
+    // The client must receive a cluster that it rejects.
+    let only_warn = Checks::new(EnvoyReferences::default());
+    let plane = ControlPlane::builder(NodeCluster::default(), translate)
+        .with_checks(only_warn)
+        .start();
     plane.publish(model(0)).await?;
     let incoming = Incoming::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
     let server = program.server(incoming.local_addr()?);
