@@ -276,7 +276,7 @@ fn folders_whose_names_are_not_utf_8_are_reported_and_not_merged() {
     use std::os::unix::ffi::OsStrExt as _;
 
     let files = directory(&[("clusters.json", CLUSTERS)]);
-    for (name, cluster) in [(b"caf\xe9", "one"), (b"caf\xe8", "other")] {
+    for (name, cluster) in [(b"shop\xe9", "one"), (b"shop\xe8", "other")] {
         let folder = files.path().join(std::ffi::OsStr::from_bytes(name));
         fs::create_dir(&folder).unwrap();
         write(&folder, "all.yaml", &[cluster]);
