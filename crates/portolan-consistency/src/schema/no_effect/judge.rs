@@ -167,7 +167,9 @@ impl<'a> Judge<'a> {
             return None;
         }
         let targets = self.targets(entry);
-        if targets.is_open {
+        // An unknown cluster can have an upstream filter with this name. But an access rule beside a filter of its type means that one.
+        let misses_access_filter = entry.restricts && of_same_type.clone().next().is_some();
+        if targets.is_open && !misses_access_filter {
             return None;
         }
         for name in &targets.clusters {

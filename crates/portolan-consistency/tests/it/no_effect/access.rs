@@ -123,6 +123,17 @@ fn an_override_without_its_filter_is_an_advisory_where_all_routes_redirect() {
 }
 
 #[test]
+fn a_misspelt_access_override_is_an_error_although_its_clusters_are_unknown() {
+    let office = entry("rbca", &rbac_override(&format!("rules {{ {OFFICE} }}")));
+    let by_header = route(r#"route { cluster_header: "x-cluster" }"#);
+    for of_host in ["matcher {}", &by_header] {
+        let routes = || resource(&ROUTE, "r", &host("*", &format!("{of_host} {office}")));
+        assert_eq!(severity([listener(&filter("rbac", RBAC)), routes()]), ERROR);
+        assert_eq!(severity([listener(""), routes()]), None);
+    }
+}
+
+#[test]
 fn a_misspelt_switch_is_an_error_if_an_access_filter_stays_off() {
     for (config, is_disabled, expected) in [
         (RBAC, true, ERROR),
