@@ -16,13 +16,18 @@ const TYPED_CONFIG: u32 = 3;
 /// The fields of a `CommonTlsContext` with which it verifies the peer: an inline context, SDS, both, and two kinds of provider.
 const VALIDATION: [u32; 5] = [3, 7, 8, 10, 12];
 
+/// `common_tls_context` in the TLS context of either side.
+const COMMON: u32 = 1;
+
+/// A client's `sni` and `auto_sni_san_validation` together check the name. The first number is a server's `require_client_certificate`.
+const PEER_OPTIONS: [u32; 2] = [2, 7];
+
 /// The layers of a socket, including those of the sockets that it wraps.
 #[derive(Default)]
-struct Layers {
+struct Layers<'b> {
     has_tls: bool,
-    verifies_peer: bool,
-    /// Whether a layer is a `TypedStruct`, which may verify the peer too.
-    has_unread_json: bool,
+    /// The encoded fields of the TLS context that decide which peers it accepts. Empty if it verifies none.
+    peer_check: Vec<&'b [u8]>,
     has_proxy_header: bool,
 }
 
@@ -35,10 +40,14 @@ pub(super) fn lost_layer(schema: &Schema, old: &[u8], new: &[u8]) -> Option<Stri
             "TLS",
             "put the whole TLS context into the new socket's `transport_socket`",
         )
-    } else if old.verifies_peer && !new.verifies_peer && !new.has_unread_json {
+    } else if !old
+        .peer_check
+        .iter()
+        .all(|field| new.peer_check.contains(field))
+    {
         (
             "check of the peer's certificate",
-            "repeat the validation context in the new socket's TLS context",
+            "repeat the validation context, `sni`, `auto_sni_san_validation` and `require_client_certificate` as they are",
         )
     } else if old.has_proxy_header && !new.has_proxy_header {
         (
@@ -53,7 +62,7 @@ pub(super) fn lost_layer(schema: &Schema, old: &[u8], new: &[u8]) -> Option<Stri
     ))
 }
 
-fn layers(schema: &Schema, outermost: &[u8]) -> Layers {
+fn layers<'b>(schema: &Schema, outermost: &'b [u8]) -> Layers<'b> {
     let mut layers = Layers::default();
     let mut next = Some(outermost);
     while let Some(any) = next {
@@ -70,9 +79,7 @@ fn layers(schema: &Schema, outermost: &[u8]) -> Layers {
         };
         layers.has_tls |= WITH_TLS.iter().any(|package| socket.starts_with(package));
         if name == packed_name {
-            layers.verifies_peer |= verifies_peer(socket, content);
-        } else {
-            layers.has_unread_json = true;
+            layers.peer_check.extend(peer_check(socket, content));
         }
         layers.has_proxy_header |= socket.starts_with("proxy_protocol.");
         next = wrapped_config(schema, packed_name, content);
@@ -80,22 +87,26 @@ fn layers(schema: &Schema, outermost: &[u8]) -> Layers {
     layers
 }
 
-fn verifies_peer(socket: &str, content: &[u8]) -> bool {
-    // The numbers that lead to the `CommonTlsContext`.
-    let path: &[u32] = match socket.split('.').next() {
-        Some("tls") => &[1],
-        Some("quic") => &[1, 1],
-        Some("starttls") => &[2, 1],
-        _ => return false,
+fn peer_check<'b>(socket: &str, content: &'b [u8]) -> Vec<&'b [u8]> {
+    let inner = |message, number| protobuf::repeated(message, number).last();
+    let context = match socket.split('.').next() {
+        Some("tls") => Some(content),
+        Some("quic") => inner(content, 1),
+        Some("starttls") => inner(content, 2),
+        _ => None,
     };
-    let mut common = content;
-    for number in path {
-        common = protobuf::repeated(common, *number)
-            .last()
-            .unwrap_or_default();
+    let context = context.unwrap_or_default();
+    let mut fields = encoded_fields(inner(context, COMMON).unwrap_or_default(), &VALIDATION);
+    if !fields.is_empty() {
+        fields.extend(encoded_fields(context, &PEER_OPTIONS));
     }
-    let is_set = |number| protobuf::repeated(common, number).next().is_some();
-    VALIDATION.into_iter().any(is_set)
+    fields
+}
+
+fn encoded_fields<'b>(message: &'b [u8], numbers: &[u32]) -> Vec<&'b [u8]> {
+    let fields = protobuf::fields(message).encoded().map_while(Result::ok);
+    let selected = fields.filter(|(number, ..)| numbers.contains(number));
+    selected.map(|(.., encoded)| encoded).collect()
 }
 
 /// The `Any` of the socket inside a wrapper. All of Envoy's wrappers use the same name for that field.

@@ -11,8 +11,8 @@ const TLS: &str = "tls.v3.UpstreamTlsContext";
 const PLAIN: &str = "raw_buffer.v3.RawBuffer";
 const TUNNEL: &str = "http_11_proxy.v3.Http11ProxyUpstreamTransport";
 const QUIC: &str = "quic.v3.QuicUpstreamTransport";
-const VERIFIED: &str =
-    "common_tls_context: { validation_context: { trusted_ca: { filename: ca.pem } } }";
+const CA: &str = "common_tls_context: { validation_context: { trusted_ca: { filename: ca.pem } } }";
+const NAME: &str = "sni: db.example, auto_sni_san_validation: true";
 
 fn socket(message: &str, fields: &str) -> String {
     format!(
@@ -21,7 +21,7 @@ fn socket(message: &str, fields: &str) -> String {
 }
 
 fn with_tls() -> Cluster {
-    cluster().with_tls(&build::upstream_tls("db.example", "ca"))
+    cluster().with_tls(&build::upstream_tls_from_file("db.example", "ca.pem"))
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_patch_that_drops_the_proxy_header_is_an_error() {
     for before in [cluster(), with_tls()] {
         let before = before.with_proxy_protocol(ProxyProtocolVersion::V2);
         assert_error(
-            before.with_yaml(&socket(TLS, VERIFIED)),
+            before.with_yaml(&socket(TLS, &format!("{CA}, {NAME}"))),
             &["would drop the socket's PROXY header"],
         );
     }
@@ -63,7 +63,18 @@ fn a_patch_that_drops_the_proxy_header_is_an_error() {
 fn a_patch_that_drops_the_check_of_the_peer_is_an_error() {
     for patch in [
         socket(TUNNEL, &socket(TLS, "sni: db.example")),
+        socket(TUNNEL, &socket(TLS, &format!("{CA}, sni: db.example"))),
+        socket(
+            TUNNEL,
+            &socket(
+                TLS,
+                &format!("{NAME}, {}", CA.replace("ca.pem", "other.pem")),
+            ),
+        ),
         socket(QUIC, "upstream_tls_context: {}"),
+        format!(
+            "transport_socket: {{ typed_config: {{ '@type': type.googleapis.com/xds.type.v3.TypedStruct, type_url: {EXTENSIONS}.transport_sockets.{TLS} }} }}"
+        ),
     ] {
         assert_error(
             with_tls().with_yaml(&patch),
@@ -76,10 +87,13 @@ fn a_patch_that_drops_the_check_of_the_peer_is_an_error() {
 fn a_socket_is_replaced_if_it_keeps_tls_or_is_cleared_first() {
     let cleared = with_tls().with_yaml("transport_socket: null").unwrap();
     for (before, patch) in [
-        (with_tls(), socket(TUNNEL, &socket(TLS, VERIFIED))),
         (
             with_tls(),
-            socket(QUIC, &format!("upstream_tls_context: {{ {VERIFIED} }}")),
+            socket(TUNNEL, &socket(TLS, &format!("{CA}, {NAME}"))),
+        ),
+        (
+            with_tls(),
+            socket(QUIC, &format!("upstream_tls_context: {{ {CA}, {NAME} }}")),
         ),
         (cleared, socket(PLAIN, "")),
     ] {
