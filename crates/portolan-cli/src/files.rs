@@ -74,7 +74,7 @@ impl FileOptions {
 
 fn limits() -> String {
     format!(
-        "Limits of a file: {} MiB, {} nested objects and lists, and aliases that repeat at most {} values or {0} MiB, and at most 64 values or 1 KiB for each byte of the file.",
+        "Limits of a file: {} MiB, {} nested objects and lists, and aliases that repeat at most {} values or {0} MiB, and at most 256 values or 1 KiB for each byte of the file.",
         Reader::MAX_BYTES >> 20,
         Reader::MAX_DEPTH,
         Reader::MAX_ALIASED_VALUES,

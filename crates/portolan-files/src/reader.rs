@@ -91,7 +91,7 @@ impl Reader {
 
     /// The maximum number of keys and values that the aliases of a YAML file repeat.
     ///
-    /// A small file has lower limits: 64 such values and 1 KiB of repeated text for each of its bytes. The metadata and other
+    /// A small file has lower limits: 256 such values and 1 KiB of repeated text for each of its bytes. The metadata and other
     /// untyped fields of one resource can have 250,000 values, or one for every two bytes of a larger file.
     pub const MAX_ALIASED_VALUES: usize = 4_000_000;
 

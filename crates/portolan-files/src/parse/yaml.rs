@@ -16,8 +16,8 @@ use crate::tree::{Entry, Node, Value};
 const MAX_WARNINGS: usize = 100;
 
 /// The values and the text that aliases may repeat for each byte of their file. Without these limits, each of many small files
-/// could cost as much as the largest one. A line of 40 bytes can still repeat a listener with 2,500 values.
-const ALIASED_VALUES_PER_BYTE: usize = 64;
+/// could cost as much as the largest one. A line of 40 bytes can still repeat a listener with 10,000 values.
+const ALIASED_VALUES_PER_BYTE: usize = 256;
 const ALIASED_BYTES_PER_BYTE: usize = 1024;
 
 pub(super) enum Error {

@@ -54,7 +54,7 @@ fn aliases_that_multiply_are_an_error() {
         .collect();
     let error = first(text.as_bytes());
     assert!(
-        error.starts_with("f:5:") && error.contains("aliases exceed"),
+        error.starts_with("f:6:") && error.contains("aliases exceed"),
         "{error}"
     );
     let text = format!("a: &a {}\nb: [{}]", "x".repeat(1 << 20), "*a, ".repeat(65));
@@ -72,7 +72,7 @@ fn with_aliases(anchor: &str, aliases: usize) -> String {
 
 #[test]
 fn the_aliases_of_a_small_file_have_lower_limits() {
-    let objects = vec!["{a: {b: {c: {d: 1}}}}"; 100].join(",");
+    let objects = vec!["{a: {b: {c: {d: 1}}}}"; 200].join(",");
     let many_values = with_aliases(&format!("[{objects}]"), 2_000);
     let long_text = with_aliases(&"x".repeat(10_000), 3_000);
     for text in [many_values, long_text] {
