@@ -10,10 +10,10 @@ use super::size;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct StreamArgs {
-    /// Split responses above this size, in bytes, KiB or MiB. A starting delta Envoy can become ready after the first part, so
-    /// raise this above the total size of all listeners, of all clusters and of all virtual hosts. gRPC clients accept 4 MiB.
-    #[arg(long, value_name = "SIZE", default_value = "4MiB", value_parser = size::bytes)]
-    max_response_size: usize,
+    /// Split responses above this size, in bytes, KiB or MiB [default: no limit for Envoy's own gRPC client, and 4MiB for other
+    /// clients].
+    #[arg(long, value_name = "SIZE", value_parser = size::bytes)]
+    max_response_size: Option<usize>,
     /// Refuse further streams with `RESOURCE_EXHAUSTED`. A proxy with ADS has one stream, and briefly two when it reconnects
     /// [default: no limit].
     #[arg(long, value_name = "NUMBER")]
@@ -42,8 +42,9 @@ impl StreamArgs {
         self,
         mut builder: ControlPlaneBuilder<M, H>,
     ) -> ControlPlaneBuilder<M, H> {
-        builder = builder
-            .with_server(move |server| server.with_max_response_size(self.max_response_size));
+        if let Some(bytes) = self.max_response_size {
+            builder = builder.with_server(move |server| server.with_max_response_size(bytes));
+        }
         if let Some(max) = self.max_streams {
             builder = builder.with_server(move |server| server.with_max_streams(max.get()));
         }
