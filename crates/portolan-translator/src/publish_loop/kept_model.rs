@@ -1,7 +1,7 @@
 //! The steps of the loop that maintain the [last accepted model](crate::last_accepted).
 
-use portolan_core::GroupKey;
 use portolan_core::internal::{catch_panic, lock};
+use portolan_core::{GroupKey, Name, Version};
 
 use super::Running;
 use crate::last_accepted::Denial;
@@ -39,6 +39,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
         job: &Job<G>,
         report: &PublishReport,
         started_from: Option<Revision>,
+        passed_secrets: Vec<(Name, Version)>,
     ) {
         let Some(last_accepted) = &self.parts.stages.last_accepted else {
             return;
@@ -52,10 +53,14 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M,
                 let denial = Denial::new(report.deletion, error);
                 if let Some(kept) = started_from {
                     self.jobs().schedule.start_from(group, kept);
-                    lock(last_accepted).note_started_from_kept(group, denial);
+                    lock(last_accepted).note_started_from_kept(group, job.revision, denial);
                 } else {
                     lock(last_accepted).note_denied(group, job.revision, denial);
                 }
+                lock(last_accepted).note_secrets(passed_secrets, job.revision);
+            }
+            Outcome::TranslateFailed(_) => {
+                lock(last_accepted).note_translator_error(group, job.revision);
             }
             Outcome::NoSuchGroup => lock(last_accepted).forget(group),
             _ => lock(last_accepted).note_failed(group),

@@ -2,11 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use portolan_core::well_known::{ENDPOINT, SECRET};
+use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Resource, ResourceSet, Snapshot};
 use portolan_references::pieces::{Pieces, ReadMode};
 
+use crate::TypeDiff;
 use crate::deletion_guard::endpoint_loss;
+use crate::endpoint_list::ENDPOINT_LIST;
+
+/// The secrets of `start` that are not those of `newest`. Only these can be older than the ones that a running group has.
+pub(super) fn kept_secrets<'a>(start: &'a Snapshot, newest: &Snapshot) -> Vec<&'a Resource> {
+    let mut kept = Vec::new();
+    for secret in start.set(&SECRET).into_iter().flat_map(ResourceSet::iter) {
+        let current = newest.lookup(&SECRET, secret.name()).present();
+        if current.is_none_or(|current| !current.same_content(secret)) {
+            kept.push(secret);
+        }
+    }
+    kept
+}
+
+/// Whether `later` has another version of a secret of `first`.
+pub(super) fn replaces_secret(first: &Snapshot, later: &Snapshot, name: &str) -> bool {
+    let [first, later] = [first, later].map(|side| side.lookup(&SECRET, name).present());
+    later.is_some_and(|later| first.is_none_or(|first| !first.same_content(later)))
+}
+
+/// Whether a change has resources of a type that cannot pass a denial.
+pub(super) fn edits_configuration(change: &[TypeDiff]) -> bool {
+    let passing = [ENDPOINT, LOCALITY_ENDPOINT, ENDPOINT_LIST, SECRET];
+    change.iter().any(|diff| !passing.contains(diff.type_url()))
+}
 
 /// Whether `newest` neither has nor uses a secret of `start`. The workload may have lost its right to that secret.
 ///

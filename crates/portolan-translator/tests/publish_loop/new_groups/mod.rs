@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use portolan_translator::Change;
 
-use self::fleet::Tenant::{Clusters, Error, Malformed, OnlyListener, Panic};
+use self::fleet::Tenant::{self, Clusters, Error, Malformed, OnlyListener, Panic};
 use self::fleet::{Fleet, Model, Served, rest};
 
 const GOOD: Model = Model(1, [Clusters(12); 2]);
@@ -155,4 +155,54 @@ async fn a_pod_without_listeners_in_the_kept_model_starts_from_the_newest() {
     assert_eq!(fleet.join("b1").await.unwrap().clusters, 0);
     assert_eq!(fleet.denial("b1"), None);
     assert_eq!(fleet.join("a2").await, Some(complete(1, 3)));
+}
+
+/// Tenant `b` has no pod while it makes a valid edit, and `last` is then denied for both tenants.
+async fn after_a_valid_edit_of_b(between: Tenant, last: Tenant) -> Fleet {
+    let fleet = Fleet::after(&["a1"], &[]).await;
+    let allowed = Change::config().allow_mass_deletion();
+    fleet.publish_with(GOOD, allowed).await;
+    fleet.publish(Model(2, [between, Clusters(12)])).await;
+    fleet.publish(Model(3, [last; 2])).await;
+    fleet
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_waits_instead_of_starting_from_before_its_own_valid_edit() {
+    for between in [Malformed(2), Clusters(3), Error] {
+        for last in [Malformed(1), Clusters(0)] {
+            let fleet = after_a_valid_edit_of_b(between, last).await;
+            assert_eq!(fleet.join("b1").await, None, "{between:?}, {last:?}");
+            assert_eq!(fleet.denial("b1"), fleet.denial("a1"));
+            // The other tenant has made no valid edit.
+            assert_eq!(fleet.join("a2").await, Some(complete(1, 3)));
+            fleet.publish(Model(4, GOOD.1)).await;
+            assert_eq!(fleet.served("b1"), Some(complete(4, 4)));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_group_can_confirm_the_deletion() {
+    let fleet = after_a_valid_edit_of_b(Malformed(2), Clusters(0)).await;
+    assert_eq!(fleet.join("b1").await, None);
+    assert!(fleet.confirm("b1").await);
+    assert_eq!(fleet.served("b1").unwrap().clusters, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_waits_after_four_different_denials_until_a_model_is_accepted() {
+    let first = Arc::new(Model(2, [Malformed(1); 2]));
+    let fleet = Fleet::after(&["a1"], &[GOOD]).await;
+    fleet.publish(Arc::clone(&first)).await;
+    fleet.publish(Model(3, [Malformed(2); 2])).await;
+    fleet.publish(Model(4, [Malformed(3); 2])).await;
+    assert_eq!(fleet.join("a2").await, Some(complete(1, 4)));
+    fleet.publish(Model(5, EMPTY.1)).await;
+    assert_eq!(fleet.join("a3").await, None);
+    assert_eq!(Arc::strong_count(&first), 1);
+
+    fleet.publish(Model(6, GOOD.1)).await;
+    fleet.publish(Model(7, EMPTY.1)).await;
+    assert_eq!(fleet.join("a4").await, Some(complete(6, 7)));
 }

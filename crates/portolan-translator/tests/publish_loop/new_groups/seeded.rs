@@ -1,5 +1,6 @@
 //! Seeded histories of models, new pods and confirmations. Each new pod is compared with the same pod on a fresh loop.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::GOOD;
@@ -24,12 +25,15 @@ struct History {
     /// `None` while a pod has a newer snapshot than the last model that an existing pod accepted.
     kept: Option<Model>,
     newest: Model,
+    /// How often an existing pod has got another denial since the kept model.
+    other_denials: usize,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Start {
     FromKept,
     FromNewest,
+    Waits,
     TranslatorError,
 }
 
@@ -41,11 +45,30 @@ impl History {
     }
 
     async fn publish(&mut self, model: Model) {
+        let denials = |history: &Self| {
+            let denied = history
+                .pods
+                .iter()
+                .filter(|pod| !history.fleet.report(pod).is_current());
+            BTreeMap::from_iter(denied.map(|pod| (pod.clone(), history.fleet.denial(pod))))
+        };
+        let before = denials(self);
         self.fleet.publish(model).await;
         self.newest = model;
-        if self.has_current_pod() {
-            self.kept = Some(model);
+        let is_other = |(pod, denial): (String, Option<String>)| {
+            denial.is_some() && before.get(&pod).is_some_and(|former| *former != denial)
+        };
+        if denials(self).into_iter().any(is_other) {
+            self.other_denials += 1;
         }
+        if self.has_current_pod() {
+            self.keep_newest();
+        }
+    }
+
+    fn keep_newest(&mut self) {
+        self.kept = Some(self.newest);
+        self.other_denials = 0;
     }
 
     /// A fresh loop on which the pod has the expected result.
@@ -71,6 +94,12 @@ impl History {
     async fn join(&mut self, pod: String, seed: u32) -> Option<Start> {
         let (reference, start) = self.reference(&pod, self.kept?).await;
         let served = self.fleet.join(&pod).await;
+        // Other tests show which pods must wait after different denials, and which must start.
+        if start == Start::FromKept && served.is_none() && self.other_denials > 0 {
+            assert_eq!(self.fleet.denial(&pod), reference.denial(&pod));
+            self.fleet.leave(&pod).await;
+            return Some(Start::Waits);
+        }
         assert_eq!(
             (&served, self.fleet.denial(&pod)),
             (&reference.served(&pod), reference.denial(&pod)),
@@ -104,6 +133,7 @@ async fn a_new_group_equals_a_group_that_saw_only_the_kept_and_the_newest_model(
             pods: vec!["a1".to_owned()],
             kept: Some(GOOD),
             newest: GOOD,
+            other_denials: 0,
         };
         for step in 2..40 {
             let tenants = [(); 2].map(|()| TENANTS[below(TENANTS.len())]);
@@ -120,7 +150,7 @@ async fn a_new_group_equals_a_group_that_saw_only_the_kept_and_the_newest_model(
                         "seed {seed}"
                     );
                     if has_deletion {
-                        history.kept = Some(history.newest);
+                        history.keep_newest();
                         confirmations += 1;
                     }
                 }
@@ -132,7 +162,12 @@ async fn a_new_group_equals_a_group_that_saw_only_the_kept_and_the_newest_model(
         }
     }
     assert!(confirmations > 0);
-    for start in [Start::FromKept, Start::FromNewest, Start::TranslatorError] {
+    for start in [
+        Start::FromKept,
+        Start::FromNewest,
+        Start::Waits,
+        Start::TranslatorError,
+    ] {
         assert!(starts.contains(&start), "no pod had {start:?}");
     }
 }

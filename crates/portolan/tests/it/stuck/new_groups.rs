@@ -126,3 +126,39 @@ async fn a_new_group_prefers_older_endpoints_and_secrets_to_a_denied_deletion() 
     let snapshot = join(&plane, "second").await.unwrap();
     assert_eq!(snapshot.set(&CLUSTER).unwrap().len(), 12);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_does_not_start_from_a_secret_that_its_peers_have_replaced() {
+    let replaced = || Model::services(2, FORMER).with(&build::trusted_ca("own", "another key"));
+    // The first of these models has the same denial as the replacement.
+    for services in [2, 1] {
+        let plane = started(with_secret(Model::services(12, FORMER))).await;
+        denied(&plane, replaced()).await;
+        assert!(join(&plane, "second").await.is_some());
+        denied(&plane, Model::services(services, FORMER)).await;
+        assert!(join(&plane, "third").await.is_none(), "{services}");
+        denied(&plane, replaced()).await;
+        assert!(join(&plane, "third").await.is_some(), "{services}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_group_does_not_start_from_a_replaced_secret_that_no_peer_has() {
+    fn per_pod(model: &Model, pod: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
+        translate(model, pod, out)?;
+        let mut shared = Snapshot::builder();
+        translate(model, pod, &mut shared)?;
+        if pod != "member" && shared.build().lookup(&SECRET, "own").present().is_some() {
+            out.upsert(build::trusted_ca("own", "never replaced").to_resource())?;
+        }
+        Ok(())
+    }
+
+    let builder = ControlPlane::builder(NodeId::default(), per_pod).with_checks(Checks::strict());
+    let plane = start(builder, with_secret(Model::services(12, FORMER))).await;
+    let replaced = Model::services(2, FORMER).with(&build::trusted_ca("own", "another key"));
+    denied(&plane, replaced).await;
+    denied(&plane, Model::services(1, FORMER)).await;
+    assert!(join(&plane, "member").await.is_none());
+    assert!(join(&plane, "other").await.is_some());
+}
