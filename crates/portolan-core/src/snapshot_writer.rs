@@ -88,6 +88,19 @@ pub trait SnapshotWriter<K: GroupKey>: Debug + Send + Sync {
     fn withheld_until(&self, _group: &K) -> Option<crate::Generation> {
         None
     }
+
+    /// The validation contexts of the last snapshot that was set, also if a store has omitted its secrets. Only their names and
+    /// bodies are those of the secrets.
+    #[doc(hidden)]
+    fn validation_contexts(&self, _group: &K) -> Option<crate::ResourceSet> {
+        None
+    }
+
+    /// The groups whose new authorities wait for a rollback or a rollout, each with its name, a description and the start.
+    #[doc(hidden)]
+    fn withheld_trust(&self) -> Vec<(String, String, std::time::SystemTime)> {
+        Vec::new()
+    }
 }
 
 /// The deletion guard of a publisher, for a cache that knows what the nodes of other replicas have.

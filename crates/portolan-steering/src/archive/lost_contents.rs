@@ -101,6 +101,10 @@ pub(crate) fn without_lost_contents(
     index.history.retain(has_its_sets);
     index.copies.retain(has_its_sets);
     index.sent.retain(is_usable);
+    // A configuration without its validation contexts is still a target for a rollback.
+    for config in index.history.iter_mut().chain(&mut index.copies) {
+        config.trust = config.trust.filter(is_usable);
+    }
     if index.history.is_empty() {
         return Ok(None);
     }

@@ -4,11 +4,12 @@ mod view;
 
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::SystemTime;
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::{
-    Announced, Generation, Node, NodeHash, Peer, Published, SharedGuard, Snapshot, SnapshotWriter,
-    Source, StreamError, View, Withheld,
+    Announced, Generation, Node, NodeHash, Peer, Published, ResourceSet, SharedGuard, Snapshot,
+    SnapshotWriter, Source, StreamError, View, Withheld,
 };
 
 use crate::cache::view::SteeredView;
@@ -176,6 +177,24 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         let driver = self.steering.groups.find(&name, group)?;
         let group = driver.group();
         (group.served()? != group.target()?.id).then(|| group.generation.next())
+    }
+
+    fn validation_contexts(&self, group: &H::Key) -> Option<ResourceSet> {
+        let name = self.writer.group_name(group);
+        let driver = self.steering.groups.find(&name, group)?;
+        let group = driver.group();
+        group.archive.model()?.trust.clone()
+    }
+
+    fn withheld_trust(&self) -> Vec<(String, String, SystemTime)> {
+        let mut groups = Vec::new();
+        for driver in self.steering.groups.all() {
+            if let Some((reason, since)) = driver.group().waiting_trust() {
+                groups.push((driver.name.clone(), reason, since));
+            }
+        }
+        groups.sort();
+        groups
     }
 
     fn publication_accepted(&self, group: &H::Key) {

@@ -258,7 +258,8 @@ impl Steering {
     /// holds for changed runtime layers and undeclared types, which the rollback [leaves alone](RollbackPreview::left_alone).
     ///
     /// # Errors
-    /// The group or the configuration is unknown, the configuration needs a missing secret, or the store failed.
+    /// The group or the configuration is unknown, the configuration needs a missing secret or would trust no authority of a
+    /// bundle, or the store failed.
     pub async fn rollback(
         &self,
         group: &str,
@@ -529,7 +530,7 @@ fn check_rollback(group: &mut Group, to: ConfigId) -> Result<(), SteeringError> 
         .config(to)
         .ok_or(SteeringError::UnknownConfig(to))?;
     group
-        .missing_secret(to)
+        .rollback_obstacle(to)
         .map_or(Ok(()), |reason| Err(SteeringError::MissingSecret(reason)))
 }
 
@@ -550,7 +551,8 @@ pub enum SteeringError {
     /// decides about the group on another replica first.
     #[error("only this replica obeys the command until it can be stored: {0}")]
     NotStored(#[source] StoreError),
-    /// The caller named a configuration that needs a secret which the model has removed, or which a store left out. Nothing changed.
+    /// The caller named a configuration that needs a secret which the model has removed, or which a store left out. Or a trust
+    /// bundle would keep no authority with that configuration. Nothing changed.
     #[error("cannot roll back: {0}")]
     MissingSecret(String),
     /// Another replica ended or replaced the rollout first, so the command had no effect.

@@ -2,6 +2,7 @@
 
 pub(crate) mod compose;
 pub(crate) mod stored_ids;
+pub(crate) mod trust;
 pub(crate) mod types;
 
 use std::collections::BTreeMap;
@@ -114,6 +115,8 @@ pub(crate) struct Config {
     pub(crate) label: Option<String>,
     /// The versions of the resources that a store left out, by type. Earlier releases stored none.
     pub(crate) omitted: BTreeMap<TypeUrl, Omitted>,
+    /// A copy of its last [validation contexts](trust). `None` until it has been a model, and if an earlier release stored it.
+    pub(crate) trust: Option<ResourceSet>,
 }
 
 pub(crate) type Omitted = Arc<BTreeMap<Name, Version>>;
@@ -126,6 +129,7 @@ impl Config {
             snapshot,
             since,
             omitted: BTreeMap::new(),
+            trust: None,
         }
     }
 }

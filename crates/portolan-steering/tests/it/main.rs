@@ -38,5 +38,6 @@ mod shared_rollout;
 mod standby;
 mod stores;
 mod subscriptions;
+mod trust;
 mod virtual_hosts;
 mod waking;

@@ -13,7 +13,7 @@ use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use portolan_core::internal::lock;
-use portolan_core::{GroupKey, Name, TypeUrl};
+use portolan_core::{GroupKey, Name, SnapshotWriter, TypeUrl};
 
 pub(crate) use self::frozen::Frozen;
 #[cfg(feature = "consistency")]
@@ -44,6 +44,9 @@ impl PublishStatus {
     ///
     /// A group that has had no nodes for the [linger time](crate::PublishLoopBuilder::with_linger) is left out, because
     /// its problem affects no proxy.
+    ///
+    /// The groups follow whose new authorities wait for a rollback or a rollout. The [name](Cause::name) of this cause is
+    /// `trust_withheld`.
     ///
     /// In a `ControlPlane`, the list ends with the groups whose anonymous nodes are refused their secrets. The
     /// [name](Cause::name) of this cause is `secrets_refused`. Such a problem ends when the nodes are admitted or disconnect, and at
@@ -105,10 +108,25 @@ impl fmt::Debug for PublishStatus {
 
 type Origins = BTreeMap<(TypeUrl, Name), (&'static str, Arc<str>)>;
 
-/// Reads the problems that only the server knows. This crate does not depend on the server.
+/// Reads the problems that only the server or its cache knows. This crate does not depend on the server.
 pub(crate) struct ServerProblems(
     Box<dyn Fn() -> Vec<Problem> + Send + Sync + UnwindSafe + RefUnwindSafe>,
 );
+
+impl ServerProblems {
+    fn of_withheld_trust<G: GroupKey>(cache: &Arc<dyn SnapshotWriter<G>>) -> Self {
+        // A status must not keep the cache alive, and only reads from it.
+        let cache = AssertUnwindSafe(Arc::downgrade(cache));
+        Self(Box::new(move || {
+            let groups = cache.upgrade().map(|cache| cache.withheld_trust());
+            let mut problems = Vec::new();
+            for (group, reason, since) in groups.unwrap_or_default() {
+                problems.push(Problem::of_withheld_trust(&group, &reason, since));
+            }
+            problems
+        }))
+    }
+}
 
 impl fmt::Debug for ServerProblems {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,6 +160,7 @@ pub(crate) struct Board<G> {
     advisories: advisories::Advisories<G>,
     sources: Mutex<Vec<ShownFollower>>,
     server: OnceLock<ServerProblems>,
+    withheld_trust: ServerProblems,
     /// It is only read from here.
     tracked: AssertUnwindSafe<Weak<Groups<G>>>,
 }
@@ -162,7 +181,10 @@ struct Entry {
 }
 
 impl<G: GroupKey> Board<G> {
-    pub(crate) fn new(tracked: Option<&Arc<Groups<G>>>) -> Self {
+    pub(crate) fn new(
+        tracked: Option<&Arc<Groups<G>>>,
+        cache: &Arc<dyn SnapshotWriter<G>>,
+    ) -> Self {
         Self {
             groups: Mutex::default(),
             #[cfg(feature = "consistency")]
@@ -170,6 +192,7 @@ impl<G: GroupKey> Board<G> {
             sources: Mutex::default(),
             server: OnceLock::new(),
             tracked: AssertUnwindSafe(tracked.map(Arc::downgrade).unwrap_or_default()),
+            withheld_trust: ServerProblems::of_withheld_trust(cache),
         }
     }
 
@@ -258,6 +281,7 @@ impl<G: GroupKey> AnyBoard for Board<G> {
         let of_sources = sources.iter().filter_map(ShownFollower::problem);
         let mut problems = Vec::from_iter(of_sources);
         problems.extend(self.problems_of_groups());
+        problems.extend(self.withheld_trust.0());
         problems.extend(self.server_problems());
         problems
     }

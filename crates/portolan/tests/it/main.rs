@@ -36,4 +36,6 @@ mod tenants;
 mod testing;
 #[cfg(all(feature = "consistency", feature = "testing"))]
 mod tracked;
+#[cfg(feature = "store")]
+mod trust;
 mod waiting;

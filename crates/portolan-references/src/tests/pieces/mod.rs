@@ -4,6 +4,7 @@ mod conditions;
 mod exposure;
 mod random;
 mod request;
+mod trust;
 
 use portolan_core::{NoReferences, Resource, Snapshot};
 

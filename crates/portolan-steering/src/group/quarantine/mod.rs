@@ -124,6 +124,7 @@ pub(crate) fn archive_served_variant(state: &mut GroupState, served: ConfigId) {
         }
         sent = Some(Config {
             label: None,
+            trust: config.trust.clone(),
             ..types.config(variant.snapshot, config.since)
         });
     }

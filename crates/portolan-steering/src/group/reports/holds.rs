@@ -55,6 +55,7 @@ impl Group {
         holds.add_unsearchable(state);
         holds.add_phase(state, model.since);
         self.add_lag(&mut holds, model.since);
+        holds.mention_waiting_trust(&notices.waiting_trust);
         for suspect in &state.decisions().quarantine.0 {
             // A suspect is no hold while it lacks a quorum, or if only other replicas still need it.
             if !self.quarantine.protected_clients(state, suspect).is_empty() {
@@ -65,6 +66,14 @@ impl Group {
         }
         holds.list.sort_by_key(|hold| hold.cause);
         holds.list
+    }
+
+    /// Describes the new authorities that the nodes do not receive, with the start of their wait.
+    pub(crate) fn waiting_trust(&self) -> Notice {
+        if self.is_parked() || self.newest_model().is_none() {
+            return None;
+        }
+        self.notices.waiting_trust.clone()
     }
 
     fn add_lag(&self, holds: &mut Holds<'_>, model_since: SystemTime) {
@@ -204,6 +213,23 @@ impl Holds<'_> {
     fn add_notice(&mut self, cause: HoldCause, notice: &Notice) {
         if let Some((reason, since)) = notice {
             self.add(cause, reason.clone(), *since);
+        }
+    }
+
+    /// Adds the notice to the hold that causes it.
+    fn mention_waiting_trust(&mut self, notice: &Notice) {
+        let causes = [
+            HoldCause::Rollback,
+            HoldCause::Rollout,
+            HoldCause::ReplicasDiffer,
+        ];
+        if let Some((text, _)) = notice
+            && let Some(hold) = self
+                .list
+                .iter_mut()
+                .find(|hold| causes.contains(&hold.cause))
+        {
+            hold.reason = format!("{}; {text}", hold.reason);
         }
     }
 

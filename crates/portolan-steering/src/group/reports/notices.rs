@@ -16,6 +16,8 @@ pub(crate) type Notice = Option<(String, SystemTime)>;
 pub(crate) struct Notices {
     /// The served configuration needs a secret that this replica lacks.
     pub(crate) missing_secret: Notice,
+    /// The served configuration does not receive the new authorities of the model.
+    pub(crate) waiting_trust: Notice,
     /// Another group key has the same name.
     pub(crate) name_clash: Notice,
     pub(crate) too_small: TooSmall,

@@ -1,0 +1,225 @@
+//! Applies the revocations of the newest validation context to the held one, and nothing else.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::internal::protobuf;
+
+use crate::wire;
+
+/// The fields of a `CertificateValidationContext`.
+const TRUSTED_CA: u32 = 1;
+const CUSTOM_VALIDATOR: u32 = 12;
+/// `crl`, and `only_verify_leaf_cert_crl`, which determines the lists that it must contain.
+const REVOCATION_FIELDS: [u32; 2] = [7, 14];
+/// The hashes, public keys and names of which a peer must match one.
+const PEER_LISTS: [u32; 4] = [2, 3, 9, 15];
+
+/// `TypedExtensionConfig.typed_config`, and the fields of its `Any`.
+const TYPED_CONFIG: u32 = 2;
+const ANY_TYPE: u32 = 1;
+const ANY_VALUE: u32 = 2;
+const SPIFFE: &str = "/envoy.extensions.transport_sockets.tls.v3.SPIFFECertValidatorConfig";
+const TRUST_DOMAINS: u32 = 1;
+/// `TrustDomain.trust_bundle`.
+const DOMAIN_BUNDLE: u32 = 2;
+
+/// The inline fields of a `DataSource`.
+const INLINE_BYTES: u32 = 2;
+const INLINE_STRING: u32 = 3;
+
+/// Stands in for an empty bundle, with which Envoy would not verify peers at all. Nobody has the key of this authority: the x of its
+/// public point is the first valid one after the SHA-256 hash of its name.
+const NOBODY: &str = "\
+-----BEGIN CERTIFICATE-----
+MIIBITCByAIBATAKBggqhkjOPQQDAjAcMRowGAYDVQQDDBFwb3J0b2xhbi53aXRo
+aGVsZDAgFw0yNzAxMDUxNzI3MzBaGA8yMTI2MTIxMjE3MjczMFowHDEaMBgGA1UE
+AwwRcG9ydG9sYW4ud2l0aGhlbGQwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAATa
+k1GnQqB5v5amXkDMKGs82A0er5FQVP+cj1EZUNqZPATOmsZ9XchGmhaWw74yIsWm
+3qKugzQHCOuJ3cbq0wEVMAoGCCqGSM49BAMCA0gAMEUCIH6NRiDU6wqoFCr0NcjU
+dveYRCEFJxOmkMSDFG4XJSvvAiEArWNPCT99udhcQ3iFZuXXA93dGkYCBR2c7b9S
+cRPIGyM=
+-----END CERTIFICATE-----
+";
+
+/// A validation context, or one of its fields.
+#[derive(PartialEq)]
+pub(super) struct Narrowed {
+    pub(super) message: Vec<u8>,
+    pub(super) has_authority: bool,
+}
+
+/// The `held` context with the revocation list of the `newest` one, and without the authorities and peers that the newest lacks.
+///
+/// A field keeps its held value if its versions cannot be compared, like the names of two files.
+pub(super) fn narrowed(held: &[u8], newest: &[u8]) -> Narrowed {
+    let mut has_authority = true;
+    let mut fields = fields_of(held);
+    let newest_fields = fields_of(newest);
+    if let Some([held, newest]) = both([held, newest], TRUSTED_CA)
+        && let Some(common) = common_authorities(held, newest)
+    {
+        fields.insert(TRUSTED_CA, field(TRUSTED_CA, &common.message));
+        has_authority = common.has_authority;
+    }
+    if let Some([held, newest]) = both([held, newest], CUSTOM_VALIDATOR)
+        && let Some(common) = common_trust_domains(held, newest)
+    {
+        fields.insert(CUSTOM_VALIDATOR, field(CUSTOM_VALIDATOR, &common.message));
+        has_authority = common.has_authority;
+    }
+    if newest_fields.contains_key(&REVOCATION_FIELDS[0]) {
+        for number in REVOCATION_FIELDS {
+            fields.insert(
+                number,
+                newest_fields.get(&number).cloned().unwrap_or_default(),
+            );
+        }
+    }
+    for number in PEER_LISTS {
+        let [held, newest] =
+            [held, newest].map(|context| BTreeSet::from_iter(protobuf::repeated(context, number)));
+        let common = held.intersection(&newest).map(|peer| field(number, peer));
+        let common = Vec::from_iter(common).concat();
+        // An empty list would admit each peer.
+        if !common.is_empty() {
+            fields.insert(number, common);
+        }
+    }
+    Narrowed {
+        message: fields.into_values().flatten().collect(),
+        has_authority,
+    }
+}
+
+/// Narrows the trust domains of a SPIFFE validator. `None` for any other validator.
+fn common_trust_domains(held: &[u8], newest: &[u8]) -> Option<Narrowed> {
+    let configs = both([held, newest], TYPED_CONFIG)?;
+    let is_spiffe =
+        |any: &&[u8]| wire::get_text(any, ANY_TYPE).is_ok_and(|url| url.ends_with(SPIFFE));
+    if !configs.iter().all(is_spiffe) {
+        return None;
+    }
+    let [held_validator, newest_validator] = both(configs, ANY_VALUE)?;
+    let (mut validator, held_domains) = wire::take(held_validator, &[TRUST_DOMAINS])?;
+    let mut newest_domains = BTreeMap::new();
+    for domain in protobuf::repeated(newest_validator, TRUST_DOMAINS) {
+        let (settings, bundles) = wire::take(domain, &[DOMAIN_BUNDLE])?;
+        newest_domains.insert(settings, *bundles.last()?);
+    }
+    if held_domains.is_empty() || newest_domains.is_empty() {
+        return None;
+    }
+    let mut has_authority = false;
+    for domain in held_domains {
+        let (mut settings, bundles) = wire::take(domain, &[DOMAIN_BUNDLE])?;
+        let held_bundle = *bundles.last()?;
+        let common = match newest_domains.get(&settings) {
+            Some(newest_bundle) => common_authorities(held_bundle, newest_bundle),
+            None => Some(bundle(Vec::new(), Vec::new())),
+        };
+        has_authority |= common.as_ref().is_none_or(|common| common.has_authority);
+        let source = common
+            .as_ref()
+            .map_or(held_bundle, |common| &common.message);
+        wire::put_bytes(DOMAIN_BUNDLE, source, &mut settings);
+        wire::put_bytes(TRUST_DOMAINS, &settings, &mut validator);
+    }
+    let any = with_field(configs[0], ANY_VALUE, &validator)?;
+    Some(Narrowed {
+        message: with_field(held, TYPED_CONFIG, &any)?,
+        has_authority,
+    })
+}
+
+/// Narrows a `DataSource`. `None` unless both have inline certificates. Envoy NACKs a bundle without any, so that revokes nothing.
+fn common_authorities(held: &[u8], newest: &[u8]) -> Option<Narrowed> {
+    let held = Pem::of(held)?;
+    let mut newest = Pem::of(newest)?;
+    newest
+        .authorities
+        .retain(|content, _| held.authorities.contains_key(content));
+    let mut lists = newest.revocation_lists;
+    if lists.is_empty() {
+        lists = held.revocation_lists;
+    }
+    Some(bundle(newest.authorities.into_values().collect(), lists))
+}
+
+/// A `DataSource` with these PEM blocks.
+fn bundle(authorities: Vec<&str>, revocation_lists: Vec<&str>) -> Narrowed {
+    let has_authority = !authorities.is_empty();
+    let mut text = String::from(if has_authority { "" } else { NOBODY });
+    for block in authorities.into_iter().chain(revocation_lists) {
+        text.push_str(block);
+        text.push('\n');
+    }
+    Narrowed {
+        message: field(INLINE_STRING, text.as_bytes()),
+        has_authority,
+    }
+}
+
+/// The blocks of an inline bundle.
+struct Pem<'a> {
+    /// By their text without white space, because issuers wrap lines differently.
+    authorities: BTreeMap<String, &'a str>,
+    revocation_lists: Vec<&'a str>,
+}
+
+impl<'a> Pem<'a> {
+    fn of(source: &'a [u8]) -> Option<Self> {
+        const END: &str = "-----END ";
+        const DASHES: &str = "-----";
+        let (_, inline) = wire::take(source, &[INLINE_BYTES, INLINE_STRING])?;
+        let mut pem = Self {
+            authorities: BTreeMap::new(),
+            revocation_lists: Vec::new(),
+        };
+        // A comment between the blocks can have any encoding.
+        for chunk in inline.last().copied()?.utf8_chunks() {
+            let mut rest = chunk.valid();
+            while let Some(start) = rest.find("-----BEGIN ") {
+                rest = &rest[start..];
+                let label = rest.find(END)? + END.len();
+                let end = label + rest[label..].find(DASHES)? + DASHES.len();
+                let block = &rest[..end];
+                if block.ends_with("X509 CRL-----") {
+                    pem.revocation_lists.push(block);
+                } else {
+                    pem.authorities
+                        .insert(block.split_whitespace().collect(), block);
+                }
+                rest = &rest[end..];
+            }
+        }
+        (!pem.authorities.is_empty()).then_some(pem)
+    }
+}
+
+/// The encoded occurrences of each field. The loop publishes no malformed message.
+fn fields_of(message: &[u8]) -> BTreeMap<u32, Vec<u8>> {
+    let mut fields = BTreeMap::<_, Vec<u8>>::new();
+    for (number, _, encoded) in protobuf::fields(message).encoded().map_while(Result::ok) {
+        fields.entry(number).or_default().extend_from_slice(encoded);
+    }
+    fields
+}
+
+/// The values of a field, if both messages have it.
+fn both([held, newest]: [&[u8]; 2], number: u32) -> Option<[&[u8]; 2]> {
+    let held = wire::get_bytes(held, number).ok()??;
+    let newest = wire::get_bytes(newest, number).ok()??;
+    Some([held, newest])
+}
+
+fn field(number: u32, value: &[u8]) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    wire::put_bytes(number, value, &mut encoded);
+    encoded
+}
+
+fn with_field(message: &[u8], number: u32, value: &[u8]) -> Option<Vec<u8>> {
+    let (mut rest, _) = wire::take(message, &[number])?;
+    wire::put_bytes(number, value, &mut rest);
+    Some(rest)
+}
