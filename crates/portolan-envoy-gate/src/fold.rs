@@ -95,19 +95,17 @@ impl<'a> Fold<'a> {
         Ok(parts)
     }
 
-    /// Builds a part again, without one of its inlined resources.
-    pub(super) fn without(
-        &self,
-        piece: &Key,
-        part: &FoldedResource,
-    ) -> Result<FoldedResource, EnvoyGateError> {
-        let mut fold = self.clone();
-        fold.left_out = Some(piece.clone());
-        let (url, name) = &part.owner;
-        match fold.resource(url, name) {
-            Some(resource) => fold.part(&resource),
-            None => Ok(part.clone()),
-        }
+    /// Leaves the references to one resource as they are.
+    pub(super) fn without(mut self, piece: &Key) -> Self {
+        self.left_out = Some(piece.clone());
+        self
+    }
+
+    /// The part for the [owner](FoldedResource::owner) of another one.
+    pub(super) fn part_of(&self, (url, name): &Key) -> Result<FoldedResource, EnvoyGateError> {
+        let owner = self.resource(url, name);
+        self.clone()
+            .part(&owner.expect("the search removes no owner of a part"))
     }
 
     pub(super) fn bootstrap(&self, parts: &[FoldedResource]) -> Result<Bootstrap, EnvoyGateError> {

@@ -3,13 +3,17 @@
 use std::error::Error;
 use std::fmt;
 
+use portolan_core::Snapshot;
 use portolan_translator::{Gate, GateError, Proposal};
 
 use crate::accepted::content;
-use crate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
+use crate::{EnvoyGate, EnvoyGateError, Rejection};
 
 /// Denies a snapshot that Envoy rejects, with a [`Rejection`] as the reason. It also denies the snapshot if there is no
 /// verdict, with an [`EnvoyGateError`]. If that is a fault of the machine, the loop [tries again](GateError::no_verdict).
+///
+/// With a tracked translator, only the part of the invalid resource, filter chain or virtual host fails, as after a finding of the
+/// checks. The whole snapshot is still denied if that piece has not changed, or if the search for it passes the deadline.
 ///
 /// Groups often have equal snapshots. For a minute, the gate does not start Envoy again for content that Envoy has accepted.
 impl<G> Gate<G> for EnvoyGate {
@@ -18,13 +22,18 @@ impl<G> Gate<G> for EnvoyGate {
         if self.accepted.contains(&content) {
             return Ok(());
         }
-        match self.validate(proposal.next()).map_err(without_verdict)? {
-            Verdict::Accepted => {
-                self.accepted.add(content);
-                Ok(())
-            }
-            Verdict::Rejected(rejection) => Err(GateError::new(rejection)),
-        }
+        let empty = Snapshot::empty();
+        let rejected = self.find_rejection(proposal.next(), proposal.previous().unwrap_or(&empty));
+        let Some((rejection, culprit)) = rejected.map_err(without_verdict)? else {
+            self.accepted.add(content);
+            return Ok(());
+        };
+        let Some(culprit) = culprit.filter(|culprit| culprit.is_changed) else {
+            return Err(GateError::new(rejection));
+        };
+        let text = format!("Envoy rejects it: {}", rejection.message);
+        let member = culprit.member.map(|path| (path, text));
+        Err(GateError::new(rejection).with_culprit(culprit.resource, member))
     }
 }
 
@@ -54,7 +63,6 @@ impl Error for Rejection {}
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {
-    use portolan_core::Snapshot;
     use portolan_resources::{AddTyped as _, build};
 
     use super::*;

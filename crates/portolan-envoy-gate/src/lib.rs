@@ -51,6 +51,7 @@ use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Message as _;
 
 use self::accepted::Accepted;
+use self::blame::{Culprit, Search};
 pub use self::error::EnvoyGateError;
 use self::fold::{Fold, FoldedResource, Key};
 use self::process::Run;
@@ -149,33 +150,35 @@ impl EnvoyGate {
     /// The environment's fault: the binary cannot be started, does not finish in time, or crashes. The data's fault: a
     /// body is not a valid message of its type.
     pub fn validate(&self, snapshot: &Snapshot) -> Result<Verdict, EnvoyGateError> {
-        let until = Instant::now() + self.deadline;
-        let fold = Fold::new(snapshot, &self.proxies);
-        let parts = fold.parts()?;
-        match self.run(&fold, &parts, until)? {
-            Run::Accepted => Ok(Verdict::Accepted),
-            Run::Rejected(message) => {
-                let first = blame::first(&parts, |parts| self.run(&fold, parts, until));
-                let (message, invalid) = match first {
-                    Some((message, at)) => {
-                        let of = |parts: &[FoldedResource]| self.run(&fold, parts, until);
-                        (message, Some(blame::piece(&fold, &parts[..=at], of)))
-                    }
-                    None => (message, None),
-                };
-                Ok(Verdict::Rejected(Rejection { message, invalid }))
-            }
-        }
+        let rejected = self.find_rejection(snapshot, &Snapshot::empty())?;
+        Ok(rejected.map_or(Verdict::Accepted, |(rejection, _)| {
+            Verdict::Rejected(rejection)
+        }))
     }
 
-    fn run(
+    /// `None` if Envoy accepts the snapshot. The search for the culprit starts at the changes since `previous`.
+    fn find_rejection(
         &self,
-        fold: &Fold<'_>,
-        parts: &[FoldedResource],
-        until: Instant,
-    ) -> Result<Run, EnvoyGateError> {
-        let bootstrap = fold.bootstrap(parts)?.encode_to_vec();
-        process::run(&self.binary, &bootstrap, until, self.deadline)
+        snapshot: &Snapshot,
+        previous: &Snapshot,
+    ) -> Result<Option<(Rejection, Option<Culprit>)>, EnvoyGateError> {
+        let until = Instant::now() + self.deadline;
+        let fold = Fold::new(snapshot, &self.proxies);
+        let run = |parts: &[FoldedResource]| {
+            let bootstrap = fold.bootstrap(parts)?.encode_to_vec();
+            process::run(&self.binary, &bootstrap, until, self.deadline)
+        };
+        let parts = fold.parts()?;
+        let Run::Rejected(message) = run(&parts)? else {
+            return Ok(None);
+        };
+        let search = Search {
+            snapshot,
+            previous,
+            proxies: &self.proxies,
+            run: &run,
+        };
+        Ok(Some(search.blame(&parts, message)))
     }
 }
 

@@ -9,4 +9,5 @@ mod changes;
 mod cleanup;
 mod errors;
 mod fixture;
+mod gate;
 mod planes;
