@@ -1,5 +1,7 @@
 //! Reads and writes single fields of an encoded message.
 
+use std::time::Duration;
+
 use portolan_core::internal::protobuf::{self, Value, Wire};
 
 /// Bytes that are not a protobuf message, or a string that is not UTF-8.
@@ -25,6 +27,14 @@ pub(super) fn get_bytes(message: &[u8], number: u32) -> Result<Option<&[u8]>, Ma
 /// A string that is not repeated. An absent one is empty.
 pub(super) fn get_text(message: &[u8], number: u32) -> Result<&str, Malformed> {
     text(get_bytes(message, number)?.unwrap_or_default())
+}
+
+/// A `google.protobuf.Duration`, unless it is missing or invalid.
+pub(super) fn get_duration(message: &[u8], number: u32) -> Option<Duration> {
+    let duration = get_bytes(message, number).ok()??;
+    let seconds = get_varint(duration, 1).ok()?.unwrap_or(0);
+    let nanos = get_varint(duration, 2).ok()?.unwrap_or(0);
+    Duration::from_secs(seconds).checked_add(Duration::from_nanos(nanos))
 }
 
 pub(super) fn text(bytes: &[u8]) -> Result<&str, Malformed> {

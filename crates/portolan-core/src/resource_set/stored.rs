@@ -9,7 +9,7 @@ use super::Diff;
 use crate::internal::lock;
 
 /// The most results of one difference. A transition has few kinds of results, and its streams are at most a few steps apart.
-const MAX_RESULTS: usize = 6;
+const MAX_RESULTS: usize = 10;
 
 /// Pairs of a key and its result, the last used one first.
 #[derive(Default)]

@@ -1,10 +1,7 @@
 use core::time::Duration;
 
-/// How long a resource is delayed for a possible NACK of its cluster, if the client can use the cluster immediately.
-const NACK_WAIT: Duration = Duration::from_millis(500);
-
-/// How long a unit waits without evidence, or at the cost of another change.
-pub(super) const SHORT_WAIT: Duration = Duration::from_secs(2);
+/// How long a change waits that may block requests.
+const SHORT_WAIT: Duration = Duration::from_secs(2);
 
 /// The time that a reconnecting client has to request its next type. The server removes none of its clusters earlier.
 pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
@@ -27,9 +24,10 @@ pub enum Transitions {
     /// the resources that it refers to were sent, but not until they are active. The server removes clusters together with
     /// other changes of clusters, before it sends the routes that no longer refer to them.
     Ordered,
-    /// The server delays a route with a new reference to a cluster until the cluster is active, together with all changes
-    /// of the listeners that use the route. It delays the removal of a cluster until no resource that the client may have
-    /// refers to the cluster. Where a delay would combine old and new resources, the server behaves as with `Ordered`.
+    /// The server delays a route with a new reference to a cluster until the cluster is active. A virtual host that only moves
+    /// or adds routes waits by itself. Any other change waits briefly, together with all changes of its listeners. The server
+    /// also delays the removal of a cluster until no resource that the client may have refers to the cluster. Where a delay would
+    /// combine old and new resources, the server behaves as with `Ordered`.
     ///
     /// This applies to aggregated streams whose client was already sent clusters. Other streams behave as with
     /// [`Ordered`](Self::Ordered). Routes are not delayed for clients that subscribe to clusters by name, as gRPC does.
@@ -77,15 +75,13 @@ impl Default for SafeTimes {
 }
 
 impl SafeTimes {
-    /// Sets for how long an update is delayed until its clusters are active, together with the other changes of its
-    /// listeners. Default 20 s: Envoy stops waiting for endpoints after 15 s, and activates the cluster without them.
-    /// `Duration::MAX` sets no limit. [`Event::UpdateDelayEnded`](crate::Event::UpdateDelayEnded) reports updates that
-    /// reached it.
+    /// Sets for how long a virtual host or listener keeps its old version until its new clusters are active. Default 20 s: Envoy
+    /// stops waiting for endpoints after 15 s, and activates the cluster without them. `Duration::MAX` sets no limit.
+    /// [`Event::SteppedAside`](crate::Event::SteppedAside) reports updates that reached it.
     ///
-    /// The limit applies while a cluster is new to the client and not active yet, or while the update only shifts requests from
-    /// clusters with endpoints to empty ones. The wait for a cluster that the client NACKed has no limit. Any other wait takes at
-    /// most 2 s. That is also the limit for a new service beside the move of an existing route, and for the clusters of an earlier
-    /// publication once a later one changes the delayed listener or its routes again.
+    /// The limit applies to a change that only moves requests to other clusters, and to a virtual host that only gets further
+    /// forwarding routes. No later publication restarts it. A move to a cluster that the client NACKed waits until the repair. Any
+    /// other change waits at most 2 s.
     #[must_use]
     pub fn with_max_update_delay(mut self, time: Duration) -> Self {
         // For Envoy's 15 s, see `Utility::configSourceInitialFetchTimeout` and `EdsClusterImpl::onConfigUpdateFailed`.
@@ -149,13 +145,9 @@ impl SafeTimes {
         self.drain_time
     }
 
-    /// The time limit of a delay.
-    pub(super) fn limit(&self, limit: Limit) -> Duration {
-        match limit {
-            Limit::Nack => self.max_update_delay.min(NACK_WAIT),
-            Limit::Short => self.max_update_delay.min(SHORT_WAIT),
-            Limit::Full => self.max_update_delay,
-        }
+    /// The time limit of a unit that is no pure move.
+    pub(super) fn short_wait(&self) -> Duration {
+        self.max_update_delay.min(SHORT_WAIT)
     }
 
     /// How long the removal of a route configuration is delayed after the last listener that refers to it was replaced. The
@@ -165,17 +157,6 @@ impl SafeTimes {
         let replaced = self.max_update_delay.saturating_add(self.drain_time);
         replaced.saturating_add(self.grace_period)
     }
-}
-
-/// The kind of time limit of a delayed update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Limit {
-    /// The cluster is active as soon as the client receives it. The delay leaves time for a NACK.
-    Nack,
-    /// The cluster is not active, and others would pay for a longer wait.
-    Short,
-    /// The cluster is not active. Without evidence, the wait ends before this limit.
-    Full,
 }
 
 /// The earlier of two times. Unlike with `Option::min`, `None` stands for no time at all.

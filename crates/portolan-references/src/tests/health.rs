@@ -1,27 +1,18 @@
-//! The health of clusters and subsets, and the subsets that a change leaves.
+//! The health of clusters, and the time of their first health checks.
 
-use portolan_core::{Resource, Snapshot};
+use std::time::Duration;
 
 use super::*;
-use crate::pieces::Pieces;
-use crate::{Subset, has_only_unhealthy};
+use crate::{first_check_time, has_only_unhealthy};
 
-const SELECTOR: &str = "lb_subset_config { subset_selectors { keys: 'version' } }";
 const NO_PANIC: &str = "common_lb_config { healthy_panic_threshold { value: 0 } }";
 const FAIL_ON_PANIC: &str = "zone_aware_lb_config { fail_traffic_on_panic: true }";
 
-fn labels(version: &str) -> String {
-    format!(
-        "{{ filter_metadata {{ key: 'envoy.lb' value {{ fields {{ key: 'version' value {{ string_value: '{version}' }} }} }} }} }}"
-    )
-}
-
-/// Each endpoint has a version and a health status.
-fn assignment(endpoints: &[(&str, &str)]) -> Bytes {
+/// Each endpoint has a health status.
+fn assignment(statuses: &[&str]) -> Bytes {
     let mut text = String::new();
-    for (version, status) in endpoints {
-        let labels = labels(version);
-        text += &format!("lb_endpoints {{ health_status: {status} metadata {labels} }}");
+    for status in statuses {
+        text += &format!("lb_endpoints {{ health_status: {status} }}");
     }
     body(&ENDPOINT, &format!("endpoints {{ {text} }}"))
 }
@@ -32,33 +23,6 @@ fn policy(name: &str, fields: &str) -> String {
     format!(
         "{{ policies {{ typed_extension_config {{ typed_config {{ [{url}] {{ {fields} }} }} }} }} }}"
     )
-}
-
-fn to_subset(version: &str) -> String {
-    format!("cluster: 'web' metadata_match {}", labels(version))
-}
-
-/// The subsets that a change leaves. Each action is that of one route.
-fn left(old: &[String], new: &[String]) -> Vec<Subset> {
-    let [old, new] = [old, new].map(|actions| {
-        let mut routes = String::new();
-        for (position, action) in actions.iter().enumerate() {
-            routes +=
-                &format!("routes {{ match {{ prefix: '/{position}' }} route {{ {action} }} }}");
-        }
-        let text =
-            format!("virtual_hosts {{ name: 'other' }} virtual_hosts {{ name: 'www' {routes} }}");
-        let mut builder = Snapshot::builder();
-        let resource = Resource::builder(&ROUTE, "r", body(&ROUTE, &text));
-        builder.insert(resource).unwrap();
-        builder.build()
-    });
-    let left = Pieces::new(&old, &new, &EnvoyReferences).left_subsets(&ROUTE);
-    left.values().flatten().cloned().collect()
-}
-
-fn v1() -> Subset {
-    left(&[to_subset("v1")], &[]).pop().unwrap()
 }
 
 #[test]
@@ -92,8 +56,8 @@ fn draining_endpoints_are_unhealthy_only_without_panic_routing() {
     ] {
         let encoded = body(&CLUSTER, &cluster);
         let is_failing = |status| {
-            let assignment = assignment(&[("v1", "DRAINING"), ("v1", status)]);
-            has_only_unhealthy(&encoded, &assignment, None)
+            let assignment = assignment(&["DRAINING", status]);
+            has_only_unhealthy(&encoded, &assignment)
         };
         assert_eq!(is_failing("UNHEALTHY"), fails, "{cluster}");
         assert!(!is_failing("HEALTHY"), "{cluster}");
@@ -101,60 +65,15 @@ fn draining_endpoints_are_unhealthy_only_without_panic_routing() {
 }
 
 #[test]
-fn the_health_of_a_subset_depends_only_on_its_endpoints() {
-    let without_panic = format!("{SELECTOR} {NO_PANIC}");
-    for (cluster, endpoints, fails) in [
-        (SELECTOR, [("v1", "UNHEALTHY"), ("v2", "HEALTHY")], true),
-        (SELECTOR, [("v1", "HEALTHY"), ("v2", "UNHEALTHY")], false),
-        (SELECTOR, [("v1", "UNHEALTHY"), ("v1", "HEALTHY")], false),
-        (SELECTOR, [("v1", "DRAINING"), ("v2", "HEALTHY")], false),
-        (
-            without_panic.as_str(),
-            [("v1", "DRAINING"), ("v2", "HEALTHY")],
-            true,
-        ),
-        // Envoy ignores the labels of a route if the cluster has no selector.
-        (NO_PANIC, [("v1", "UNHEALTHY"), ("v2", "HEALTHY")], false),
-    ] {
-        let found = has_only_unhealthy(
-            &body(&CLUSTER, cluster),
-            &assignment(&endpoints),
-            Some(&v1()),
-        );
-        assert_eq!(found, fails, "{cluster}: {endpoints:?}");
-    }
-}
-
-#[test]
-fn a_route_leaves_a_subset_when_it_stops_sending_requests_there() {
-    let split = |v1_weight: u32| {
-        let entry = |version, weight| {
-            let labels = labels(version);
-            format!(
-                "clusters {{ name: 'web' weight {{ value: {weight} }} metadata_match {labels} }}"
-            )
-        };
-        format!(
-            "weighted_clusters {{ {} {} }}",
-            entry("v1", v1_weight),
-            entry("v2", 100)
-        )
-    };
-    let [first, second] = ["v1", "v2"].map(to_subset);
-    let with_timeout = format!("{first} timeout {{ seconds: 1 }}");
-    for (old, new, leaves) in [
-        (vec![first.clone()], vec![second.clone()], true),
-        (vec![first.clone(); 2], vec![first.clone(), second], true),
-        (vec![split(100)], vec![split(0)], true),
-        (vec![split(100)], vec![split(1)], false),
-        (vec![first.clone()], vec![with_timeout], false),
-        (
-            vec![first.clone(), "cluster: 'a'".into()],
-            vec![first, "cluster: 'b'".into()],
-            false,
-        ),
-    ] {
-        let expected = Vec::from_iter(leaves.then(v1));
-        assert_eq!(left(&old, &new), expected, "{old:?} to {new:?}");
-    }
+fn the_first_health_check_takes_at_most_its_timeout_and_its_initial_jitter() {
+    let time = |text| first_check_time(&body(&CLUSTER, text));
+    assert_eq!(time(""), None);
+    assert_eq!(
+        time("health_checks { timeout { seconds: 3 } interval { seconds: 60 } }"),
+        Some(Duration::from_secs(3))
+    );
+    assert_eq!(
+        time("health_checks { timeout { seconds: 3 } initial_jitter { nanos: 500000000 } }"),
+        Some(Duration::from_millis(3500))
+    );
 }

@@ -8,6 +8,7 @@ mod inputs;
 mod limits;
 mod listener;
 mod moves;
+mod moving_hosts;
 mod pieces;
 mod proxies;
 mod route;

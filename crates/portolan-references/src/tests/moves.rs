@@ -167,58 +167,16 @@ fn the_host_rewrite_of_a_weighted_cluster_is_a_detail() {
     assert_eq!(with_fields(&rewritten(100, 0), ("", "")), ["old > old"]);
 }
 
-/// The names that added parts use, those that existing parts use, and whether a part is removed.
-fn uses(type_url: &TypeUrl, before: &str, after: &str) -> String {
-    let moves = between(type_url, before, after);
-    let [added, existing] = [&moves.used_by_added, &moves.used_by_existing]
-        .map(|used| Vec::from_iter(used.iter().map(|(_, name)| name.as_str())).join(" "));
-    let removal = if moves.has_removal { " removal" } else { "" };
-    format!("added({added}) existing({existing}){removal}")
-}
-
 #[test]
-fn the_clusters_of_added_routes_and_hosts_are_separate_from_those_of_existing_ones() {
-    let domain = r#"domains: "a""#;
-    let before = host("h", &[domain, &route("/", OLD)]);
-    let shop = route("/shop", r#"cluster: "shop""#);
-    let moved = route("/", NEW);
-    for (after, expected) in [
-        (
-            host("h", &[domain, &shop, &moved]),
-            "added(shop) existing(new)",
-        ),
-        (host("shop", &[&shop]) + &before, "added(shop) existing()"),
-        (
-            host("h", &[domain, &shop]),
-            "added(shop) existing() removal",
-        ),
-        (
-            host("h", &[&moved]) + &host("shop", &[domain, &shop]),
-            "added(shop) existing(new) removal",
-        ),
-    ] {
-        assert_eq!(uses(&ROUTE, &before, &after), expected, "{after}");
-    }
-}
-
-#[test]
-fn a_new_filter_and_a_renamed_route_configuration_belong_to_their_existing_chain() {
-    let chain = |name: &str, routes: &str, filter: &str| {
-        format!(
-            r#"filter_chains {{ name: "{name}" filters {{ typed_config {{ [@network.http_connection_manager.v3.HttpConnectionManager] {{
-                rds {{ route_config_name: "{routes}" config_source {{ ads {{}} }} }} {filter} }} }} }} }}"#
-        )
-    };
-    let filter = r#"http_filters { name: "authz" config_discovery { config_source { ads {} } } }"#;
-    let before = chain("a", "main", "");
-    for (after, expected) in [
-        (chain("a", "renamed", ""), "added() existing(renamed)"),
-        (chain("a", "main", filter), "added() existing(authz)"),
-        (chain("b", "shop", "") + &before, "added(shop) existing()"),
-        (chain("b", "shop", ""), "added(shop) existing() removal"),
-    ] {
-        assert_eq!(uses(&LISTENER, &before, &after), expected, "{after}");
-    }
+fn a_shift_between_entries_with_different_filter_overrides_is_another_change() {
+    let guarded = split(0, 100).replace(
+        r#"name: "new""#,
+        r#"name: "new" typed_per_filter_config { key: "rbac" value {} }"#,
+    );
+    assert_eq!(
+        moves(&VIRTUAL_HOST, &route("/", OLD), &route("/", &guarded)),
+        ["old > new", "other"]
+    );
 }
 
 #[test]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{
     Facts, Name, Publication, ReadyWhen, Reference, References, Resource, ResourceSet,
-    ResourceType, ResourceTypes, Snapshot, TypeUrl, Version, View,
+    ResourceType, ResourceTypes, Snapshot, TypeUrl, View,
 };
 
 use crate::client::{Delivered, NackedBatches, ResponseNames};
@@ -112,10 +112,6 @@ impl ClientState for Requested {
 
     fn awaits(&self, name: &Name) -> bool {
         self.in_flight.values().any(|names| names.contains(name))
-    }
-
-    fn awaited(&self) -> Vec<&Name> {
-        self.in_flight.values().flatten().collect()
     }
 
     fn count_awaited(&self, name: &Name) -> usize {
@@ -233,10 +229,6 @@ impl Bed {
     /// Sends no further responses of a type.
     pub(super) fn pace(&mut self, letter: &str) {
         self.requested(letter).is_paced = true;
-    }
-
-    pub(super) fn permitted_routes(&self) -> Option<Version> {
-        self.planner.permitted_routes(&self.client, None)
     }
 
     /// ACKs all responses of the types with these letters.

@@ -43,14 +43,14 @@ fn a_static_cluster_delays_its_route_only_for_a_possible_nack() {
 }
 
 #[test]
-fn a_cluster_that_never_warms_delays_by_the_full_time_once() {
+fn a_cluster_that_never_warms_delays_each_change_by_the_short_wait() {
     let mut bed = Bed::serving("r1");
     assert_eq!(bed.publish("c1>e1 r1>c1"), "c1>e1 r1");
-    assert_eq!(bed.wait(20.0), "c1>e1 r1>c1");
+    assert_eq!(bed.wait(2.0), "c1>e1 r1>c1");
     let ended = Event::UpdateDelayEnded {
         type_url: ROUTE,
         name: "r1".into(),
-        waited: Duration::from_secs(20),
+        waited: Duration::from_secs(2),
         ready: false,
     };
     assert_eq!(bed.events.last(), Some(&ended));
@@ -59,24 +59,20 @@ fn a_cluster_that_never_warms_delays_by_the_full_time_once() {
 }
 
 #[test]
-fn a_listener_that_joins_a_delayed_unit_waits_two_seconds() {
+fn a_later_publication_does_not_extend_the_short_wait() {
     let mut bed = Bed::serving("l1");
     bed.publish("c1>e1 l1 r3>c1");
-    bed.pass(15);
+    bed.pass(1);
     assert_eq!(bed.publish("c1>e1 l1>r3 r3>c1"), "c1>e1 l1");
-    assert_eq!(bed.wait(2.0), "c1>e1 l1>r3 r3>c1");
+    assert_eq!(bed.wait(1.0), "c1>e1 l1>r3 r3>c1");
 }
 
 #[test]
-fn a_nack_delays_without_a_time_limit() {
+fn a_nack_does_not_extend_the_short_wait() {
     let mut bed = Bed::serving("c1 r1>c1");
     bed.publish("c2 r1>c2");
     assert_eq!(bed.nack("c"), "c1 c2 r1>c1");
-    assert_eq!(bed.planner.deadline(), None);
-    bed.publish("c3 r1>c3");
-    bed.ack("c");
-    assert_eq!(bed.nack("r"), "c1 c3 r1>c3", "no route referred to c2");
-    assert_eq!(bed.planner.deadline(), None);
+    assert_eq!(bed.wait(2.0), "c1 c2 r1>c2");
 }
 
 #[test]

@@ -12,6 +12,9 @@ use proptest::test_runner::RngSeed;
 /// How long connections of old listeners drain in these tests.
 pub(crate) const DRAIN: Duration = Duration::from_secs(30);
 
+/// How long a change may wait unless it belongs to a moving host.
+pub(crate) const SHORT_WAIT: Duration = Duration::from_secs(2);
+
 pub(crate) const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }

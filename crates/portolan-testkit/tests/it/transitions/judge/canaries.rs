@@ -1,4 +1,4 @@
-//! Histories in which a long wait has evidence, and similar ones in which it has none.
+//! Histories in which a host waits long, and similar ones in which it does not.
 
 use std::time::Duration;
 
@@ -67,31 +67,19 @@ fn a_canary_gets_requests_when_it_has_endpoints() {
 fn a_canary_that_stays_empty_waits_until_the_time_limit() {
     let canary = [Canary(0, 0, New(NO_PODS), 5)];
     expect_wait(20, 0, &[], &[(Connected, &canary, 30)]);
-    expect_wait(20, 0, &[], &[(Reconnect, &canary, 30)]);
-    expect_wait(20, 0, &[], &[(Connected, &canary, 7), (Reconnect, &[], 30)]);
 }
 
 #[test]
-fn any_other_change_of_the_unit_limits_a_canary_to_the_short_wait() {
-    let first = [Spare(Eds), Route(0, 1, Some(New(Eds)))];
-    let block = Route(0, 1, None);
-    let other_move = Route(0, 1, Some(Old(2)));
-    let filter = Filter(0, Some(Old(2)));
-    for other in [block, other_move, filter] {
-        let edits = [Canary(0, 0, New(NO_PODS), 5), other];
-        expect_wait(2, 0, &first, &[(Connected, &edits, 30)]);
+fn a_change_above_its_host_limits_a_canary_to_the_short_wait() {
+    let first = [Spare(Eds)];
+    for other in [Filter(0, Some(Old(1))), Listener(1, Routes(0), false)] {
+        expect_wait(
+            2,
+            0,
+            &first,
+            &[(Connected, &[Canary(0, 0, New(NO_PODS), 5), other], 30)],
+        );
     }
-}
-
-#[test]
-fn a_move_from_draining_endpoints_does_not_wait_long_for_the_empty_cluster_of_another_route() {
-    let first = [Spare(Eds), Route(0, 1, Some(New(Eds)))];
-    let edits = [
-        Drain(2),
-        Route(0, 0, Some(Old(1))),
-        Route(0, 1, Some(New(NO_PODS))),
-    ];
-    expect_wait(2, 0, &first, &[(Connected, &edits, 30)]);
 }
 
 #[test]
@@ -163,24 +151,13 @@ fn a_starting_proxy_gets_the_newest_routes() {
 }
 
 #[test]
-fn a_cluster_that_envoy_has_answered_costs_the_short_wait_although_it_lacks_its_assignment() {
-    for how in [Connected, Reconnect] {
-        let steps: [(How, &[Edit], u64); 2] = [
-            (Connected, &[Spare(Late)], 30),
-            (how, &[Route(0, 1, Some(Old(0)))], 30),
-        ];
-        expect_wait(2, 1, &[], &steps);
-    }
-}
-
-#[test]
-fn a_block_that_comes_with_a_restart_does_not_wait_long_for_an_old_cluster() {
+fn a_block_that_comes_with_a_restart_does_not_wait() {
     let steps: [(How, &[Edit], u64); 2] = [
         (Connected, &[Route(0, 1, Some(New(Late)))], 30),
         (Restart, &[Route(0, 0, None)], 30),
     ];
     // The second listener keeps the cluster of the blocked path in the publication.
-    expect_wait(2, 1, &[Listener(1, Routes(1), false)], &steps);
+    expect_wait(0, 1, &[Listener(1, Routes(1), false)], &steps);
 }
 
 #[test]
@@ -190,25 +167,6 @@ fn a_move_to_a_cluster_from_the_previous_stream_does_not_wait_beside_a_warming_o
     expect_wait(0, 1, &[Spare(Static)], &[warming, (Reconnect, &moved, 30)]);
     let steps = [warming, (Reconnect, &[], 3), (Connected, &moved, 30)];
     expect_wait(0, 2, &[Spare(Static)], &steps);
-}
-
-#[test]
-fn after_an_unknown_stream_only_a_pending_change_waits_long_for_an_older_cluster() {
-    let moved = [Route(0, 0, Some(Old(1)))];
-    let warming: (How, &[Edit], u64) = (Connected, &[Spare(Late)], 1);
-    // Envoy requests clusters when its wait for the assignment has timed out.
-    expect_wait(14, 1, &[Spare(Static)], &[warming, (Restart, &moved, 30)]);
-    let steps = [warming, (Restart, &[], 3), (Connected, &moved, 30)];
-    expect_wait(2, 2, &[Spare(Static)], &steps);
-}
-
-#[test]
-fn a_running_wait_outlasts_the_fetch_timeout_across_a_reconnect() {
-    let steps: [(How, &[Edit], u64); 2] = [
-        (How::OtherReplica, &[Route(0, 0, Some(New(Late)))], 10),
-        (Reconnect, &[], 30),
-    ];
-    expect_wait(20, 0, &[], &steps);
 }
 
 /// The other replica does not know of the NACK, and Envoy reports the listener that the repair restores.
@@ -231,15 +189,6 @@ fn a_listener_that_envoy_has_kept_is_no_change_beside_a_canary() {
         };
         judge(&history).unwrap_or_else(|finding| panic!("{kind:?}: {finding}"));
     }
-}
-
-#[test]
-fn a_wait_that_began_on_a_dead_stream_outlasts_the_fetch_timeout() {
-    let steps: [(How, &[Edit], u64); 2] = [
-        (How::DeadStream, &[Route(0, 0, Some(New(Late)))], 1),
-        (Reconnect, &[], 30),
-    ];
-    expect_wait(20, 0, &[], &steps);
 }
 
 #[test]

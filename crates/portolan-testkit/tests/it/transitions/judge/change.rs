@@ -7,7 +7,7 @@ use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE,
 };
 
-use super::probe::{Bodies, Key, PATHS, Route, is_bad, needed_clusters, shares, values};
+use super::probe::{Bodies, CATCH_ALL, Key, PATHS, Route, needed_clusters, shares, values};
 
 /// The change of some listeners, and of resources below them.
 pub(super) struct Change<'a> {
@@ -73,29 +73,6 @@ impl<'a> Change<'a> {
         }))
     }
 
-    /// Whether the change only shifts requests from clusters with endpoints to empty ones.
-    pub(super) fn only_shifts_to_empty(&self) -> bool {
-        for key in &self.keys {
-            let Some(routes) = self.routes(key) else {
-                return false;
-            };
-            if is_bad(&self.old.0[key]) != is_bad(&self.new.0[key]) {
-                return false;
-            }
-            for pair in routes {
-                if !is_equivalent(pair) && !self.shifts_only_to_empty(pair) {
-                    return false;
-                }
-            }
-        }
-        true
-    }
-
-    fn shifts_only_to_empty(&self, pair: RoutePair<'_>) -> bool {
-        let gaining = gaining(pair);
-        self.leaves_endpoints(pair) && gaining.iter().all(|name| self.is_empty(name))
-    }
-
     /// Whether the share of a cluster with endpoints falls.
     pub(super) fn leaves_endpoints(&self, (old, new): RoutePair<'_>) -> bool {
         let losing = gaining((new, old));
@@ -106,29 +83,56 @@ impl<'a> Change<'a> {
         let assignment = self.new.0.get(&(ENDPOINT, Name::from(cluster)));
         assignment.is_some_and(|body| body == "empty")
     }
+}
 
-    /// Whether only added routes and resources use a cluster, an existing route shifts, and nothing is removed.
-    pub(super) fn is_new_service_beside_move(&self, cluster: &str) -> bool {
-        let mut has_shift = false;
-        for key in self.keys.iter().filter(|key| self.old.0.contains_key(key)) {
-            // The words of a listener have no structure that the server knows, so each change of them may remove a chain.
-            let Some(routes) = self.routes(key) else {
-                return false;
-            };
-            for pair @ (old, new) in routes {
-                let Some(old) = old else {
-                    continue;
-                };
-                let Some(new) = new.filter(|new| new.is_rematched == old.is_rematched) else {
-                    return false;
-                };
-                if shares(new.action).contains_key(cluster) {
-                    return false;
-                }
-                has_shift |= !gaining(pair).is_empty();
-            }
+/// How the two versions of a virtual host differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HostChange {
+    Nothing,
+    /// Only in clusters, weights and the details of a shift.
+    Moves,
+    /// Only by added routes that forward.
+    AddedRoutes,
+    Other,
+}
+
+impl HostChange {
+    /// The change of the host that serves a path under the old words of a route configuration.
+    pub(super) fn of_path(name: &str, old: &str, new: &str, path: usize) -> Self {
+        let mut paths = Vec::from_iter(0..PATHS);
+        if name.starts_with("r0") {
+            let falls_through = Route::of(old, path).is_none() && old.contains(CATCH_ALL);
+            paths = vec![if falls_through { 0 } else { path }];
         }
-        has_shift
+        let pairs = Vec::from_iter(
+            paths
+                .iter()
+                .map(|path| (Route::of(old, *path), Route::of(new, *path))),
+        );
+        let is_new_host = pairs.iter().all(|(old, _)| old.is_none());
+        let mut kinds = pairs
+            .into_iter()
+            .map(Self::of_route)
+            .filter(|kind| *kind != Self::Nothing);
+        let Some(first) = kinds.next() else {
+            return Self::Nothing;
+        };
+        if is_new_host || kinds.any(|kind| kind != first) {
+            return Self::Other;
+        }
+        first
+    }
+
+    fn of_route(pair: RoutePair<'_>) -> Self {
+        let forwards = |route: Route<'_>| !shares(route.action).is_empty();
+        match pair {
+            (old, new) if old == new => Self::Nothing,
+            (None, Some(new)) if forwards(new) && !new.is_broken => Self::AddedRoutes,
+            (Some(old), Some(new)) if old.is_broken != new.is_broken => Self::Other,
+            _ if !gaining(pair).is_empty() && pair.1.is_some_and(forwards) => Self::Moves,
+            _ if is_equivalent(pair) => Self::Moves,
+            _ => Self::Other,
+        }
     }
 }
 

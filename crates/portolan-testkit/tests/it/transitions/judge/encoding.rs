@@ -1,13 +1,15 @@
 //! The published form of the judge's resources. Route configurations are Envoy's messages, because the planner compares their
 //! virtual hosts and routes. All other resources are the words of fixtures.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
-use portolan_core::{Facts, Reference, References, Strength, TypeUrl};
+use portolan_core::{Facts, Reference, References, Resource, Strength, TypeUrl};
 use portolan_engine::SessionConfig;
 use portolan_testkit::fixture::FixtureReferences;
 
-use super::probe::{CATCH_ALL, Key, PATHS, Route, is_bad, shares, split, values};
+use super::probe::{CATCH_ALL, Key, PATHS, Route, is_bad, route_words, shares, split, values};
 use crate::protobuf::field;
 
 /// An entry of `weighted_clusters`.
@@ -39,10 +41,34 @@ pub(super) fn encode((url, name): &Key, words: &str) -> Bytes {
             ));
         }
     }
-    if is_bad(words) {
+    if is_bad(words) && values(words, "broken").next().is_none() {
         body.extend(field(3, "bad"));
     }
     body.into()
+}
+
+/// The words of a route configuration whose hosts come from several of the `published` versions.
+pub(super) fn decode_mix<'a>(
+    resource: &Resource,
+    published: impl Iterator<Item = &'a String>,
+) -> Option<String> {
+    let versions = Vec::from_iter(published.filter(|words| words.starts_with("routes")));
+    let [first, second] =
+        [0, 1].map(|path| BTreeSet::from_iter(versions.iter().map(|words| Route::of(words, path))));
+    let has_catch_all = versions.iter().any(|words| words.contains(CATCH_ALL));
+    let key = (resource.type_url().clone(), resource.name().clone());
+    for routes in first
+        .iter()
+        .flat_map(|first| second.iter().map(|second| [*first, *second]))
+    {
+        for has_bad_settings in [false, true] {
+            let words = route_words(routes, has_catch_all, has_bad_settings);
+            if encode(&key, &words) == resource.body() {
+                return Some(words);
+            }
+        }
+    }
+    None
 }
 
 /// An entry of `routes`, or no bytes if the path has no route.
@@ -58,7 +84,11 @@ fn encode_route(words: &str, path: usize) -> Vec<u8> {
     } else {
         format!("/{path}")
     };
-    let matcher = field(1, field(specifier, prefix));
+    let mut matcher = field(1, field(specifier, prefix));
+    if route.is_broken {
+        // metadata
+        matcher.extend(field(4, field(1, "bad")));
+    }
     let mut action = if let Some(cluster) = route.action.strip_prefix("to=") {
         field(1, cluster)
     } else if let Some((stable, canary, percent)) = split(route.action) {

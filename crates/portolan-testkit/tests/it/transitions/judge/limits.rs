@@ -9,8 +9,7 @@ use std::time::Duration;
 use portolan_testkit::EnvoyMux;
 
 use super::config::Edit::{self, *};
-use super::config::Front::{self, Routes, Tcp};
-use super::config::Health;
+use super::config::Front::{Routes, Tcp};
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late};
 use super::history::How::{self, Connected, Reconnect, Restart, Urgent};
@@ -81,48 +80,4 @@ fn a_restart_forgets_the_delayed_removal_of_a_cluster_that_envoy_does_not_list()
             (Restart, &[], 300),
         ],
     );
-}
-
-/// The restarted server does not know the version of the routes, so all their references count as new. One of them leads to a removed
-/// cluster, which stays while Envoy warms another one. The new listener needs neither, and waits with the routes.
-#[test]
-fn an_unknown_version_gives_an_unrelated_change_a_long_wait() {
-    let moved = [
-        Listener(0, Routes(1), true),
-        Route(4, 1, Some(New(Eds))),
-        Spare(Late),
-    ];
-    expect(
-        "unproven",
-        EnvoyMux::Unified,
-        &[Route(1, 0, Some(New(Late)))],
-        &[
-            (Connected, &moved, 305),
-            (Restart, &[Listener(2, Front::Chain, true), Drop(2)], 10_000),
-        ],
-    );
-}
-
-/// The added route counts as a new service, which holds a move only for the short wait. But its requests had a backend before.
-#[test]
-fn a_slow_new_path_under_a_catch_all_fails_beside_a_move() {
-    let first = [CatchAll, Listener(0, Routes(1), false), RemoveRoute(1, 1)];
-    for shift in [Route(1, 0, Some(New(Eds))), Canary(1, 0, New(Eds), 5)] {
-        for kind in EnvoyMux::ALL {
-            let edits = [shift, Route(1, 1, Some(New(Late)))];
-            expect("lost", kind, &first, &[(Connected, &edits, 6_000)]);
-        }
-    }
-}
-
-/// Only the ACK of clusters shows that the health check has ended, and Envoy withholds that ACK while the other cluster warms.
-#[test]
-fn a_move_to_a_cluster_with_health_checks_waits_for_an_unneeded_cluster_without_an_assignment() {
-    let first = [HealthChecks(Health::Fast), RemoveRoute(0, 1)];
-    for unneeded in [Canary(0, 0, New(Late), 0), Route(0, 1, Some(New(Late)))] {
-        for kind in EnvoyMux::ALL {
-            let edits = [Route(0, 0, Some(New(Eds))), unneeded];
-            expect("unproven", kind, &first, &[(Connected, &edits, 30_000)]);
-        }
-    }
 }

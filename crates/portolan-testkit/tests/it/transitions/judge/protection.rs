@@ -1,4 +1,4 @@
-//! Without a reason to step aside, a move to a new cluster loses no request.
+//! A move that the rules let wait loses no request.
 //!
 //! The comparison with ordered transitions cannot find a missing wait, because these lose the request too. So this check derives from
 //! the publications for how long a probe is protected. It reads none of the server's events. Suppose a publication at 1 s moves a
@@ -6,9 +6,8 @@
 //!
 //! | at 5 s | the probe must not fail before |
 //! |---|---|
-//! | nothing happens | 21 s |
-//! | another route of the unit changes | 7 s |
-//! | the old cluster loses its endpoints | 5 s |
+//! | nothing happens, or another host changes | 21 s |
+//! | its listener changes, or the old cluster loses its endpoints | 5 s |
 //!
 //! Each reason is one of `docs/internals/design/transitions.md`. A move is judged only if Envoy had the whole publication before it.
 
@@ -16,14 +15,14 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 
-use super::change::{Change, RoutePair, is_backend};
+use super::change::{Change, HostChange, RoutePair, is_backend};
 use super::config::OWN;
-use super::evidence::SHORT_WAIT;
 use super::history::{Clusters, How, Published, Run};
 use super::probe::{
-    Bodies, Key, PATHS, PROBES, is_bad, is_on_demand, needed_clusters, shares, split, values,
+    Bodies, CATCH_ALL, Key, PATHS, PROBES, is_bad, is_on_demand, needed_clusters, shares, split,
+    values,
 };
-use crate::transitions::harness::times;
+use crate::transitions::harness::{SHORT_WAIT, times};
 
 /// Returns the first finding.
 pub(super) fn check_protection(run: &Run) -> Result<(), String> {
@@ -100,58 +99,128 @@ impl Request<'_> {
     /// Until when the probe must not fail. The first of the publications has the change.
     fn protected_until(&self, publications: &[Published]) -> Duration {
         let first = &publications[0];
-        let mut end = first.at + self.required_wait(first);
+        let waits_alone = self.lets_host_wait(first, first);
+        let mut end = first.at;
+        if waits_alone {
+            end += times().max_update_delay();
+        } else if self.lets_unit_wait(first) {
+            end += SHORT_WAIT;
+        }
         for (previous, published) in publications.iter().zip(&publications[1..]) {
-            if end <= published.at {
-                break;
-            }
-            let mut wait = self.required_wait(published);
-            let failing = failing_backend(&published.bodies, self.probe);
-            let is_changed_again = !Change::between(&previous.bodies, &published.bodies)
-                .keys
-                .is_empty();
-            let is_same_move = match failing {
-                Some(_) => failing == failing_backend(&previous.bodies, self.probe),
-                None => !is_changed_again,
+            let goes_on = if waits_alone {
+                self.lets_host_wait(previous, published)
+            } else {
+                self.lets_unit_wait(published)
             };
-            if !is_same_move {
-                wait = Duration::ZERO;
-            } else if is_changed_again {
-                wait = wait.min(SHORT_WAIT);
+            // The probe is unprotected once the move may have been sent.
+            let is_same_move = failing_backend(&published.bodies, self.probe)
+                == failing_backend(&previous.bodies, self.probe);
+            let is_completed = failing_backend(&published.bodies, self.probe).is_none()
+                && Change::between(&previous.bodies, &published.bodies)
+                    .keys
+                    .is_empty();
+            if !goes_on
+                || !(is_same_move || is_completed)
+                || self.changes_own_route(previous, published)
+            {
+                return end.min(published.at);
             }
-            end = end.min(published.at + wait);
         }
         end
     }
 
-    /// For how long the server must be ready to delay the change from the old publication to this one.
-    fn required_wait(&self, published: &Published) -> Duration {
-        let new = &published.bodies;
-        let Some(listener) = self.old.listener(self.probe) else {
-            return Duration::ZERO;
+    /// Whether a later publication changes the probe's path, on which the earlier move may already have arrived.
+    fn changes_own_route(&self, previous: &Published, published: &Published) -> bool {
+        let [before, after] =
+            [previous, published].map(|publication| publication.bodies.probe(self.probe).1);
+        let may_have_arrived = failing_backend(&previous.bodies, self.probe).is_none();
+        let is_replaced = |(url, name): &Key| {
+            *url == CLUSTER && is_replaced(&previous.bodies, &published.bodies, name)
         };
+        may_have_arrived && (before != after || after.iter().any(is_replaced))
+    }
+
+    /// The change of the probe's unit from the old publication to this one, unless the probe can fail with any wait.
+    fn unit<'p>(&'p self, published: &'p Published) -> Option<Change<'p>> {
+        let new = &published.bodies;
+        let listener = self.old.listener(self.probe)?;
         let unit = Change::between(self.old, new).unit_of(listener);
-        if published.how != How::Connected
-            || self.old.probe(self.probe).0.is_failure()
-            || new.listener(self.probe) != Some(listener)
-            || self.must_step_aside(&unit)
+        let is_on_demand = |key: &Key| new.0.get(key).is_some_and(|words| is_on_demand(words));
+        let can_wait = published.how == How::Connected
+            && !self.old.probe(self.probe).0.is_failure()
+            && new.listener(self.probe) == Some(listener)
+            && !unit.keys.contains(&(ROUTE, format!("r{OWN}").into()))
+            && !new.probe(self.probe).1.iter().any(is_on_demand)
+            && self.can_start(&unit);
+        can_wait.then_some(unit)
+    }
+
+    fn lets_unit_wait(&self, published: &Published) -> bool {
+        self.unit(published)
+            .is_some_and(|unit| !self.must_step_aside(&unit))
+    }
+
+    /// Whether the probe's host may wait by itself. The changes of other hosts do not count, even invalid ones.
+    fn lets_host_wait(&self, previous: &Published, published: &Published) -> bool {
+        let Some(unit) = self.unit(published) else {
+            return false;
+        };
+        let [key] = &Vec::from_iter(&unit.keys)[..] else {
+            return false;
+        };
+        let old_path = self.old.probe(self.probe).1;
+        let (Some(routes), true) = (unit.routes(key), old_path.contains(key)) else {
+            return false;
+        };
+        let (old, new) = (&unit.old.0[*key], &unit.new.0[*key]);
+        let path = self.probe % PATHS;
+        let is_harmless = matches!(
+            HostChange::of_path(&key.1, old, new, path),
+            HostChange::Moves | HostChange::AddedRoutes
+        );
+        let has_bad_settings = is_bad(new) && values(new, "broken").next().is_none();
+        let exchanges_requests = old.contains(CATCH_ALL)
+            && routes
+                .iter()
+                .any(|(old, new)| old.is_some() != new.is_some());
+        if !is_harmless
+            || has_bad_settings
+            || (exchanges_requests && key.1.starts_with("r0"))
+            || names(old, "hop")
+            || names(new, "hop")
         {
-            return Duration::ZERO;
+            return false;
         }
-        let wait = self.wait_for_cluster(&unit);
-        if leaves_empty_cluster(&unit) {
-            return wait.min(SHORT_WAIT);
-        }
-        wait
+
+        let own_routes = if key.1.starts_with("r0") && !old.contains(CATCH_ALL) {
+            &routes[path..=path]
+        } else {
+            &routes[..]
+        };
+        let mut own_clusters = Vec::from_iter(
+            own_routes
+                .iter()
+                .flat_map(|(old, _)| *old)
+                .flat_map(|route| shares(route.action).into_keys()),
+        );
+        let fronts = unit.old.0.iter().filter(|(key, _)| key.0 != ROUTE);
+        own_clusters.extend(fronts.flat_map(|(_, words)| needed_clusters(words)));
+        own_clusters.into_iter().all(|cluster| {
+            let assignment = (ENDPOINT, cluster.into());
+            // Another route may have taken the cluster over.
+            let is_scaled = [&previous.bodies, unit.new].iter().any(|bodies| {
+                bodies
+                    .0
+                    .get(&assignment)
+                    .is_some_and(|words| Some(words) != self.envoy.0.get(&assignment))
+            });
+            !is_scaled && !is_replaced(self.envoy, unit.new, cluster) && !unit.is_empty(cluster)
+        })
     }
 
     fn must_step_aside(&self, unit: &Change<'_>) -> bool {
         let words = |key: &Key| unit.new.0.get(key).map_or("", String::as_str);
-        let path = unit.new.probe(self.probe).1;
-        let is_nacked = unit.keys.iter().any(|key| is_bad(words(key)));
-        let uses_other_stream = unit.keys.contains(&(ROUTE, format!("r{OWN}").into()));
-        let needs_cluster_on_demand = path.iter().any(|key| is_on_demand(words(key)));
-        if is_nacked || uses_other_stream || needs_cluster_on_demand {
+        if unit.keys.iter().any(|key| is_bad(words(key))) {
             return true;
         }
         let old_path = self.old.probe(self.probe).1;
@@ -162,46 +231,30 @@ impl Request<'_> {
         })
     }
 
-    /// The wait for the cluster at which the probe would fail.
-    fn wait_for_cluster(&self, unit: &Change<'_>) -> Duration {
-        let long_wait = times().max_update_delay();
+    /// Whether the server can expect that the cluster starts at which the probe would fail.
+    fn can_start(&self, unit: &Change<'_>) -> bool {
         let Some(((url, name), words)) = failing_backend(unit.new, self.probe) else {
-            return long_wait;
+            return true;
         };
         if url == ENDPOINT && unit.is_empty(&name) {
-            return self.wait_for_endpoints(unit, &name);
+            return self.leaves_working_backend(unit, &name);
         }
         // A cluster that is not published, or is static and empty, will never work.
         let can_start = url == ENDPOINT || words.is_some_and(is_bad);
-        // The requests of an added route can have had a backend under a catch-all route.
-        let was_served = self.old.probe(self.probe).0.is_served();
-        if !can_start || self.envoy.0.contains_key(&(CLUSTER, name.clone())) {
-            Duration::ZERO
-        } else if !was_served && unit.is_new_service_beside_move(&name) {
-            SHORT_WAIT
-        } else {
-            long_wait
-        }
+        can_start && !self.envoy.0.contains_key(&(CLUSTER, name))
     }
 
     /// Only a route that leaves a working backend waits for an empty cluster.
-    fn wait_for_endpoints(&self, unit: &Change<'_>, cluster: &str) -> Duration {
+    fn leaves_working_backend(&self, unit: &Change<'_>, cluster: &str) -> bool {
         let path = unit.new.probe(self.probe).1;
         let [.., user, _cluster, _assignment] = &path[..] else {
-            return Duration::ZERO;
+            return false;
         };
         let Some(routes) = unit.routes(user) else {
-            return Duration::ZERO;
+            return false;
         };
         let has_requests = needed_clusters(&self.old.0[user]).contains(&cluster);
-        if has_requests || !unit.leaves_endpoints(routes[self.probe % PATHS]) {
-            return Duration::ZERO;
-        }
-        if unit.only_shifts_to_empty() {
-            times().max_update_delay()
-        } else {
-            SHORT_WAIT
-        }
+        !has_requests && unit.leaves_endpoints(routes[self.probe % PATHS])
     }
 }
 
@@ -236,16 +289,6 @@ fn treats_alike(unit: &Change<'_>, cluster: &str) -> bool {
     };
     let mut resources = unit.keys.iter().map(|key| unit.routes(key));
     resources.all(|routes| routes.is_some_and(|routes| routes.into_iter().all(is_unrelated)))
-}
-
-/// Whether a resource of the unit no longer names an empty cluster to which it sent requests.
-fn leaves_empty_cluster(unit: &Change<'_>) -> bool {
-    unit.keys.iter().any(|key| {
-        let [old, new] =
-            [unit.old, unit.new].map(|bodies| bodies.0.get(key).map_or("", String::as_str));
-        let mut used = needed_clusters(old).into_iter();
-        used.any(|cluster| unit.is_empty(cluster) && !names(new, cluster))
-    })
 }
 
 /// Whether these words name a cluster, with any weight.

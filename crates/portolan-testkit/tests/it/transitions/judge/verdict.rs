@@ -6,16 +6,16 @@ use std::time::Duration;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_engine::Transitions;
 
-use super::evidence::{Scene, Waits};
-use super::history::{Clusters, History, How, Published, Run};
-use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad, needed_clusters};
+use super::history::{History, How, Run};
+use super::lateness::{Lateness, Scene};
+use super::probe::{Bodies, Key, Moment, Outcome, PROBES, is_bad};
 use super::protection::check_protection;
-use crate::transitions::harness::{secs, times};
+use crate::transitions::harness::{SHORT_WAIT, secs, times};
 
 /// The one-way trips that a commit may take, including the search for the invalid resource of a NACKed response.
 const TRIPS: u32 = 12;
 
-/// How long a change can wait for a client that withholds its ACK, with any kind of transitions.
+/// How long a change of clusters can wait for a client that withholds its ACK, with any kind of transitions.
 const PACING: Duration = secs(5);
 
 /// Plays the history with both kinds of transitions. Returns the first finding.
@@ -35,9 +35,9 @@ pub(super) fn judge(history: &History) -> Result<(), String> {
         ordered: &ordered,
     };
     let finding = court.check_starvation();
-    let finding = finding.and_then(|()| court.follow());
+    let finding = finding.and_then(|()| court.check_outcomes());
+    let finding = finding.and_then(|()| court.check_arrivals());
     let finding = finding.and_then(|()| court.check_end());
-    let finding = finding.and_then(|()| court.check_evidence());
     let finding = finding.and_then(|()| check_protection(&safe));
     finding.map_err(|finding| {
         let published = safe.published.iter().enumerate();
@@ -79,6 +79,14 @@ struct Period<'a> {
     ordered: &'a Moment,
 }
 
+impl Period<'_> {
+    fn finding(&self, kind: &str, probe: usize) -> String {
+        let (from, to) = (self.from, self.to);
+        let [safe, ordered] = [self.safe, self.ordered].map(|moment| &moment.outcomes[probe]);
+        format!("{kind}: probe {probe} from {from:?} to {to:?} has {safe:?}, ordered {ordered:?}")
+    }
+}
+
 impl<'a> Court<'a> {
     fn periods(&self) -> Vec<Period<'a>> {
         let (safe, ordered) = (
@@ -117,7 +125,7 @@ impl<'a> Court<'a> {
             }
             let limit = match published.how {
                 How::NewProxy => Duration::ZERO,
-                _ => times().max_update_delay() * 2,
+                _ => SHORT_WAIT,
             };
             for (probe, lacking) in lacking.iter_mut().enumerate() {
                 let Some((_, name)) = self.lacking_resource(&period, probe) else {
@@ -136,37 +144,6 @@ impl<'a> Court<'a> {
         Ok(())
     }
 
-    /// Judges the waits of the safe run by its messages.
-    fn check_evidence(&self) -> Result<(), String> {
-        let published = &self.safe.published;
-        let runs = [self.safe, self.ordered].map(|run| &run.pair.client.observations);
-        let mut changes = BTreeSet::from([self.safe.pair.now()]);
-        changes.extend(runs.into_iter().flatten().map(|(since, _)| *since));
-        changes.extend(published.iter().map(|publication| publication.at));
-        let moments = &self.safe.pair.client.moments;
-        changes.extend(moments.iter().map(|moment| moment.since));
-        let changes = Vec::from_iter(changes);
-
-        let mut waits = Waits::new(self.round_trips);
-        for (&from, &to) in changes.iter().zip(&changes[1..]) {
-            let [safe, ordered] = runs.map(|observations| {
-                let count = observations.partition_point(|(since, _)| *since <= from);
-                &observations[count - 1].1
-            });
-            let count = published.partition_point(|publication| publication.at <= from);
-            let past_moments = moments.partition_point(|moment| moment.since <= from);
-            waits.check(&Scene {
-                from,
-                to,
-                published: &published[count - 1],
-                safe,
-                ordered,
-                active: &moments[past_moments - 1].bodies,
-            })?;
-        }
-        Ok(())
-    }
-
     /// The listener or route configuration for lack of which a probe fails, although it succeeds under ordered transitions.
     fn lacking_resource(&self, period: &Period<'_>, probe: usize) -> Option<Key> {
         if !period.safe.outcomes[probe].is_failure() || self.is_as_ordered(period, probe) {
@@ -181,57 +158,105 @@ impl<'a> Court<'a> {
         (!bodies.0.contains_key(&needed)).then_some(needed)
     }
 
-    fn follow(&self) -> Result<(), String> {
-        // The oldest publication that the client may still follow.
+    /// Each outcome is that of ordered transitions, of the newest publication, or of one that Envoy has run for the probe.
+    fn check_outcomes(&self) -> Result<(), String> {
+        let published = &self.safe.published;
+        // The oldest publication that Envoy may still follow.
         let mut oldest = 0;
-        let (mut invented, mut behind) = ([Duration::ZERO; PROBES], [Duration::ZERO; PROBES]);
+        let mut has_run = [(); PROBES].map(|()| BTreeSet::from([0]));
+        let mut invented = [Duration::ZERO; PROBES];
         for period in self.periods() {
-            let (newest, time) = (period.newest, period.to - period.from);
+            let newest = period.newest;
             let is_reached =
                 |at: &usize| (0..PROBES).all(|probe| self.has_reached(period.safe, *at, probe));
             oldest = (oldest..=newest).find(is_reached).unwrap_or(oldest);
-            if period.from == self.safe.published[newest].at {
+            if period.from == published[newest].at {
                 // The round trips start again.
-                (invented, behind) = Default::default();
+                invented = Default::default();
             }
+            // A response can still be on its way when the next publication arrives.
+            let may_arrive = |at: &usize| {
+                *at == newest || period.from <= published[at + 1].at + self.round_trips
+            };
             for probe in 0..PROBES {
-                let outcome = &period.safe.outcomes[probe];
-                if self.is_as_ordered(&period, probe) || self.follows(&period, newest, probe) {
-                    (invented[probe], behind[probe]) = Default::default();
-                    continue;
-                }
-                let finding = |kind: &str| {
-                    let (from, to, ordered) =
-                        (period.from, period.to, &period.ordered.outcomes[probe]);
-                    Err(format!(
-                        "{kind}: probe {probe} from {from:?} to {to:?} has {outcome:?}, ordered {ordered:?}"
-                    ))
-                };
-                if !self.is_published(&period, oldest, probe) {
-                    invented[probe] += time;
-                    if invented[probe] > self.round_trips {
-                        return finding("invented");
+                for at in (oldest..=newest).filter(may_arrive) {
+                    if !has_run[probe].contains(&at)
+                        && period.safe.bodies.routes_like(&published[at].bodies, probe)
+                    {
+                        has_run[probe].insert(at);
                     }
                 }
-                if !self.has_reached(period.ordered, newest, probe) {
+                let mut allowed = has_run[probe].range(oldest..).chain([&newest]);
+                if self.is_as_ordered(&period, probe)
+                    || allowed.any(|at| self.follows(&period, *at, probe))
+                {
+                    invented[probe] = Duration::ZERO;
                     continue;
                 }
-                behind[probe] += time;
-                let slack = PACING + self.round_trips;
-                if behind[probe] > self.limit(&period, probe).saturating_add(slack) {
-                    return finding("late");
-                }
-                let is_sampled = self
-                    .safe
-                    .published
-                    .get(newest + 1)
-                    .is_some_and(|next| next.at == period.to);
-                if is_sampled && behind[probe] > slack && !self.safe.published[newest].is_shown() {
-                    return finding("invisible");
+                invented[probe] += period.to - period.from;
+                if invented[probe] > self.round_trips {
+                    return Err(period.finding("invented", probe));
                 }
             }
         }
         Ok(())
+    }
+
+    /// Each change arrives in time, and an event shows each delay.
+    fn check_arrivals(&self) -> Result<(), String> {
+        let published = &self.safe.published;
+        let mut lateness = [Lateness::default(); PROBES];
+        let mut behind = [Duration::ZERO; PROBES];
+        for period in self.periods() {
+            let newest = &published[period.newest];
+            if period.from == newest.at {
+                behind = Default::default();
+            }
+            for probe in 0..PROBES {
+                let scene = self.scene(&period, probe);
+                if lateness[probe].is_overdue(&scene, self.round_trips) {
+                    return Err(period.finding("late", probe));
+                }
+                let is_current = self.is_as_ordered(&period, probe)
+                    || self.follows(&period, period.newest, probe);
+                if is_current || !self.has_reached(period.ordered, period.newest, probe) {
+                    behind[probe] = Duration::ZERO;
+                    continue;
+                }
+                behind[probe] += period.to - period.from;
+                let is_sampled = published
+                    .get(period.newest + 1)
+                    .is_some_and(|next| next.at == period.to);
+                if is_sampled && behind[probe] > PACING + self.round_trips && !newest.is_shown() {
+                    return Err(period.finding("invisible", probe));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn scene<'s>(&'s self, period: &Period<'s>, probe: usize) -> Scene<'s> {
+        let published = &self.safe.published;
+        let reached = |envoy: &Moment| {
+            let is_followed = |at: &usize| envoy.bodies.routes_like(&published[*at].bodies, probe);
+            (0..=period.newest)
+                .rev()
+                .find(is_followed)
+                .unwrap_or_default()
+        };
+        let own = reached(period.safe);
+        Scene {
+            from: period.from,
+            to: period.to,
+            probe,
+            envoy: period.safe,
+            newest: &published[period.newest],
+            clusters: self.safe.clusters,
+            reached: own,
+            is_behind: own < period.newest
+                && own < reached(period.ordered)
+                && !self.is_rejected_by_both(period, probe),
+        }
     }
 
     /// Whether Envoy has the outcome of a publication. Requests fail for many reasons, so a failure only counts if it has the
@@ -242,25 +267,28 @@ impl<'a> Court<'a> {
             && (!outcome.is_failure() || published.probe(probe).1 == envoy.bodies.probe(probe).1)
     }
 
-    /// Whether ordered transitions have the same outcome or lose the request too, or the outcome depends on a resource that Envoy
-    /// rejects with both. In that case it keeps the last valid version that it received, and a delay can skip a version.
+    /// Whether ordered transitions have the same outcome or lose the request too, or a NACK decides the outcome.
     fn is_as_ordered(&self, period: &Period<'_>, probe: usize) -> bool {
+        let outcomes = [
+            &period.safe.outcomes[probe],
+            &period.ordered.outcomes[probe],
+        ];
+        outcomes[0] == outcomes[1]
+            || outcomes.iter().all(|outcome| outcome.is_failure())
+            || self.is_rejected_by_both(period, probe)
+    }
+
+    /// Whether the outcome depends on a resource that Envoy rejects with both kinds of transitions. It then keeps the last valid
+    /// version that it received, and a delay can skip a version.
+    fn is_rejected_by_both(&self, period: &Period<'_>, probe: usize) -> bool {
         let (safe, ordered) = (period.safe, period.ordered);
         let newest = &self.safe.published[period.newest].bodies;
         let visited = safe.bodies.probe(probe).1;
         let is_rejected = |key| safe.rejected.contains(key) && ordered.rejected.contains(key);
-        let outcomes = [&safe.outcomes[probe], &ordered.outcomes[probe]];
-        outcomes[0] == outcomes[1]
-            || outcomes.iter().all(|outcome| outcome.is_failure())
-            || newest.listener(probe).is_some_and(is_rejected)
+        newest.listener(probe).is_some_and(is_rejected)
             || visited
                 .iter()
                 .any(|key| key.0 != CLUSTER && is_rejected(key))
-    }
-
-    /// Whether a publication since `oldest` has the outcome.
-    fn is_published(&self, period: &Period<'_>, oldest: usize, probe: usize) -> bool {
-        (oldest..=period.newest).any(|at| self.follows(period, at, probe))
     }
 
     /// Whether the outcome is that of a publication. In place of an invalid cluster, Envoy keeps the last valid version.
@@ -286,54 +314,6 @@ impl<'a> Court<'a> {
         bodies.probe(probe).0 == *outcome
     }
 
-    /// For how long a publication may be delayed for a probe.
-    fn limit(&self, period: &Period<'_>, probe: usize) -> Duration {
-        let at = period.newest;
-        let (before, published) = (&self.safe.published[at - 1], &self.safe.published[at]);
-        let (old, new) = (&before.bodies, &published.bodies);
-        let needs_cluster = new.0.iter().any(|(key, body)| {
-            let former = old.0.get(key).map_or("", String::as_str);
-            let is_new = |to: &&str| !needed_clusters(former).contains(to);
-            body != former
-                && ([CLUSTER, ENDPOINT].contains(&key.0)
-                    || needed_clusters(body).iter().any(is_new))
-        });
-        let is_edited =
-            |key: &Key| ![CLUSTER, ENDPOINT].contains(&key.0) && old.0.get(key) != new.0.get(key);
-        let is_dropped =
-            |key: &Key| key.0 == CLUSTER && old.0.contains_key(key) && !new.0.contains_key(key);
-        let (used, published_path) = (period.safe.bodies.probe(probe).1, new.probe(probe).1);
-        let changes_outcome = old
-            .probe(probe)
-            .1
-            .iter()
-            .chain(&published_path)
-            .any(is_edited)
-            || published_path
-                .iter()
-                .any(|key| is_dropped(key) && used.contains(key));
-        let has_no_old_version = published.how == How::NewProxy;
-        if published.is_overridden()
-            || has_no_old_version
-            || self.safe.clusters == Clusters::Elsewhere
-        {
-            Duration::ZERO
-        } else if changes_outcome && !needs_cluster && !published.is_on_new_stream {
-            // A later change does not inherit a wait.
-            secs(2)
-        } else if uses_invalid_cluster(new) {
-            Duration::MAX
-        } else if self.safe.published[..=at]
-            .iter()
-            .any(|of| of.is_on_new_stream)
-        {
-            // The limit starts again when a reconnected Envoy requests clusters.
-            times().max_update_delay() * 2
-        } else {
-            times().max_update_delay()
-        }
-    }
-
     /// In the end Envoy has exactly the last publication, unless ordered transitions do not achieve that either.
     fn check_end(&self) -> Result<(), String> {
         let mut overridden = self.safe.published.iter().filter(|of| of.is_overridden());
@@ -355,24 +335,4 @@ impl<'a> Court<'a> {
         }
         Ok(())
     }
-}
-
-impl Published {
-    fn is_overridden(&self) -> bool {
-        matches!(self.how, How::Urgent | How::Overridden)
-    }
-
-    fn is_shown(&self) -> bool {
-        self.shows_delay || self.showed_delay
-    }
-}
-
-fn uses_invalid_cluster(bodies: &Bodies) -> bool {
-    let mut used = bodies.0.values().flat_map(|body| needed_clusters(body));
-    used.any(|name| {
-        bodies
-            .0
-            .get(&(CLUSTER, name.into()))
-            .is_some_and(|body| is_bad(body))
-    })
 }

@@ -1,0 +1,247 @@
+//! Lets a virtual host keep its old version until its new clusters are active, while the rest of its route configuration is sent.
+//!
+//! [`MovingHosts`] has the hosts whose change allows that. This module adds what the stream knows about its client. With the default
+//! times:
+//!
+//! | time | event | the client gets |
+//! |---|---|---|
+//! | 0 s | The host `web` moves to `v2`, which stays warming. | nothing |
+//! | 5 s | The host `blog` blocks a path. | the new `blog` beside the old `web` |
+//! | 9 s | `web` moves to `v3` instead, which stays warming too. | nothing |
+//! | 20 s | The clock of `web` runs out. | the published route configuration |
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use portolan_core::well_known::ROUTE;
+use portolan_core::{Name, Resource};
+use portolan_references::pieces::{MovingHost, MovingHosts};
+
+use super::candidates::Candidates;
+use super::client_state::{ClientState, Status};
+use super::context::Context;
+use super::empty_clusters::is_failing;
+use super::plan::Key;
+use super::units::{Obstacle, Unit};
+use super::waits::{EarlyEnd, LongClock, WaitEnd};
+use super::warming::AwaitedClusters;
+use crate::StepAsideReason::TimeLimit;
+
+/// The clock of each waiting host, by the names of its route configuration and of the host. The client has run the old version of each.
+pub(super) type HostClocks = BTreeMap<(Name, Name), LongClock>;
+
+/// A route configuration with the old version of some hosts.
+#[derive(Debug)]
+pub(super) struct Mix {
+    /// The version that the client gets.
+    pub(super) resource: Resource,
+    /// The waiting hosts, sorted and not empty.
+    pub(super) hosts: Vec<(Name, WaitEnd)>,
+}
+
+/// The decisions about the moving hosts of one unit whose new clusters are not active.
+#[derive(Debug, Default)]
+pub(super) struct HostWaits {
+    /// By route configuration, the hosts that wait by themselves.
+    waiting: BTreeMap<Name, Vec<(Name, WaitEnd)>>,
+    /// By route configuration, the first host whose wait is over.
+    pub(super) ended: BTreeMap<Name, EarlyEnd>,
+    /// Why a host must not even wait with its unit.
+    pub(super) obstacle: Option<Obstacle>,
+    /// The clusters of the hosts that can only wait with their unit.
+    pub(super) clusters_of_unit: AwaitedClusters,
+    /// The clocks of all these hosts. They run on while the whole unit waits, so that no publication restarts one.
+    clocks: HostClocks,
+}
+
+impl HostWaits {
+    /// `last_clocks` are those of the last plan.
+    pub(super) fn decide(
+        cx: &Context<'_>,
+        candidates: &Candidates<'_>,
+        unit: &Unit,
+        last_clocks: &HostClocks,
+    ) -> Self {
+        let mut waits = Self::default();
+        for (url, routes) in unit.keys() {
+            if *url != ROUTE {
+                continue;
+            }
+            let Some(moving) = candidates.moving_hosts.get(routes) else {
+                continue;
+            };
+            let search = HostSearch {
+                cx,
+                candidates,
+                unit,
+                routes,
+                moving,
+                evidence: RunEvidence::find(cx, candidates, unit, routes),
+            };
+            for host in moving.hosts() {
+                let last_clock = last_clocks.get(&(routes.clone(), host.name.clone()));
+                search.decide(host, last_clock.copied(), &mut waits);
+            }
+        }
+        waits
+    }
+
+    /// The clocks to keep if the whole unit waits.
+    pub(super) fn into_clocks(self) -> HostClocks {
+        self.clocks
+    }
+
+    /// The mix of a route configuration, if one of its hosts waits. Adds the clocks of these hosts to `clocks`.
+    pub(super) fn take_mix(
+        &mut self,
+        cx: &Context<'_>,
+        candidates: &Candidates<'_>,
+        (url, routes): &Key,
+        clocks: &mut HostClocks,
+    ) -> Option<Mix> {
+        if *url != ROUTE {
+            return None;
+        }
+        let hosts = self.waiting.remove(routes)?;
+        let names = Vec::from_iter(hosts.iter().map(|(name, _)| name.clone()));
+        let old = candidates.old.lookup(url, routes).present()?;
+        let published = cx.target.lookup(url, routes).present()?;
+        let resource = candidates
+            .moving_hosts
+            .get(routes)?
+            .mix(old, published, &names);
+        for name in names {
+            clocks.extend(self.clocks.remove_entry(&(routes.clone(), name)));
+        }
+        Some(Mix { resource, hosts })
+    }
+}
+
+/// The inputs of the decisions about one route configuration.
+struct HostSearch<'a> {
+    cx: &'a Context<'a>,
+    candidates: &'a Candidates<'a>,
+    unit: &'a Unit,
+    routes: &'a Name,
+    moving: &'a MovingHosts,
+    evidence: RunEvidence,
+}
+
+impl HostSearch<'_> {
+    fn decide(&self, host: &MovingHost, last_clock: Option<LongClock>, waits: &mut HostWaits) {
+        let cx = self.cx;
+        let clusters = self.candidates.new_clusters.of_host(self.routes, host);
+        // An added route has no old version that a wait without a limit could protect.
+        let is_unlimited = clusters.has_nacked() && !host.adds_routes;
+        let clock = LongClock::advance(last_clock, is_unlimited, cx.now);
+        let Some(end) = clusters.wait_until(clock.end(cx)) else {
+            return;
+        };
+
+        let obstacle = self.obstacle(host);
+        let may_wait_alone =
+            self.has_run(host, last_clock.is_some()) && !self.leaves_failing_cluster(host);
+        if may_wait_alone || last_clock.is_some() {
+            waits
+                .clocks
+                .insert((self.routes.clone(), host.name.clone()), clock);
+        }
+        if obstacle.is_some() || end.at <= cx.now {
+            let why = obstacle.clone().unwrap_or(TimeLimit.into());
+            if let Some(early_end) = clusters.end_early(why) {
+                waits.ended.entry(self.routes.clone()).or_insert(early_end);
+            }
+            waits.obstacle = waits.obstacle.take().or(obstacle);
+        } else if may_wait_alone {
+            let waiting = waits.waiting.entry(self.routes.clone()).or_default();
+            waiting.push((host.name.clone(), end));
+        } else {
+            waits.clusters_of_unit.append(clusters);
+        }
+    }
+
+    /// Why the old version of a host must not serve another request.
+    fn obstacle(&self, host: &MovingHost) -> Option<Obstacle> {
+        if let Some(obstacle) = &self.unit.obstacle_for_hosts {
+            return Some(obstacle.clone());
+        }
+        self.candidates
+            .replaced
+            .obstacle(|backend| self.moving.depends_on(host, backend))
+    }
+
+    /// Whether the client has run the old version of a host behind the published listeners. A mix would otherwise start a version
+    /// that the client has only NACKed.
+    fn has_run(&self, host: &MovingHost, has_waited: bool) -> bool {
+        match self.evidence {
+            RunEvidence::NotSubscribed => false,
+            RunEvidence::AllAcked => true,
+            RunEvidence::OnlyRoutesOpen if has_waited => true,
+            RunEvidence::OnlyRoutesOpen | RunEvidence::OthersOpen => {
+                let since_baseline = self
+                    .candidates
+                    .moving_hosts_since_baseline(self.cx)
+                    .get(self.routes);
+                let earlier = since_baseline.and_then(|moving| moving.get(&host.name));
+                earlier.is_some_and(|earlier| earlier.starts_like(host))
+            }
+        }
+    }
+
+    /// Whether a route leaves a cluster without healthy endpoints. A long wait would only prolong its failures.
+    fn leaves_failing_cluster(&self, host: &MovingHost) -> bool {
+        let mut losing = host.shifts.iter().flat_map(|shift| &shift.losing);
+        losing.any(|name| {
+            let cluster = self.candidates.old.lookup(self.cx.cluster_type.url(), name);
+            cluster
+                .present()
+                .is_some_and(|cluster| is_failing(self.cx, cluster))
+        })
+    }
+}
+
+/// What the client's answers show about the old versions of a unit's members. A member is *open* if its old version has no ACK.
+#[derive(Clone, Copy)]
+enum RunEvidence {
+    /// The stream has not delivered the route configuration.
+    NotSubscribed,
+    AllAcked,
+    OnlyRoutesOpen,
+    OthersOpen,
+}
+
+impl RunEvidence {
+    fn find(cx: &Context<'_>, candidates: &Candidates<'_>, unit: &Unit, routes: &Name) -> Self {
+        if !cx
+            .requested(&ROUTE)
+            .is_some_and(|client| client.has(routes))
+        {
+            return Self::NotSubscribed;
+        }
+        let mut evidence = Self::AllAcked;
+        for (url, name) in unit.keys() {
+            if let Some(client) = cx.requested(url)
+                && let Some(old) = candidates.old.lookup(url, name).present()
+                && is_open(client, old)
+            {
+                if *url != ROUTE {
+                    return Self::OthersOpen;
+                }
+                if name == routes {
+                    evidence = Self::OnlyRoutesOpen;
+                }
+            }
+        }
+        evidence
+    }
+}
+
+fn is_open(client: &dyn ClientState, old: &Resource) -> bool {
+    if !client.subscription().covers(old) {
+        return false;
+    }
+    let name = old.name();
+    client.uses_previous(name)
+        || !client.has_version(old)
+        || client.status(name, None) != Status::Acked
+}
