@@ -45,7 +45,7 @@ fn may_fail(
     reported: Option<&ResourceSet>,
 ) -> bool {
     let referrer = reference.referrer();
-    let has_old_version = change.from.entry(referrer).is_some() && change.is_subscribed(referrer);
+    let has_old_version = change.from.held(referrer).is_some() && change.is_subscribed(referrer);
     if reference.target() != cx.cluster_type.url() || !has_old_version {
         return false;
     }
@@ -56,7 +56,7 @@ fn may_fail(
     else {
         return false;
     };
-    let is_reported = reported.is_some_and(|clusters| clusters.entry(cluster.name()).is_some());
+    let is_reported = reported.is_some_and(|clusters| clusters.held(cluster.name()).is_some());
     if is_reported {
         return change.from.contains(referrer) && is_empty(cx, cluster);
     }

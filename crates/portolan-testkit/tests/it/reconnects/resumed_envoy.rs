@@ -8,7 +8,7 @@ use portolan_engine::Claims;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 
-use crate::transitions::harness::{inline, publish, routed_to, scope_to, secs, setup};
+use crate::transitions::harness::{publish, routed_to, scope_to, secs, setup};
 
 fn envoy_setup() -> Setup {
     setup().with_node(Node::new("proxy").with_user_agent("envoy", "1.40.0"))
@@ -63,20 +63,6 @@ fn a_stream_without_a_wildcard_gets_one_empty_response() {
         received.len() == 1 && received[0].resources.is_empty(),
         "{}",
         pair.transcript()
-    );
-}
-
-#[test]
-fn a_type_with_a_delayed_update_gets_no_empty_response() {
-    let (source, mut pair) = serving(EnvoyMux::Delta, inline(&["a"], "a"));
-    source.put([
-        fixture::cluster("b"),
-        fixture::tcp_listener("l").routes_to("b"),
-    ]);
-    pair.connect_to(&source);
-    assert_eq!(
-        responses(&mut pair, Duration::from_millis(1500)),
-        ["CDS [b]"]
     );
 }
 

@@ -189,8 +189,8 @@ fn c257_an_aggregate_cluster_is_sent_with_its_members() {
 
 /// A listener waits for a paced change of clusters in the same publication, unless transitions are immediate.
 #[test]
-fn listeners_wait_for_paced_clusters_unless_transitions_are_immediate() {
-    for (transitions, waits) in [
+fn paced_clusters_precede_a_changed_listener_unless_transitions_are_immediate() {
+    for (transitions, keeps_order) in [
         (Transitions::Ordered, true),
         (Transitions::Immediate, false),
     ] {
@@ -210,9 +210,10 @@ fn listeners_wait_for_paced_clusters_unless_transitions_are_immediate() {
             fixture::listener("l", "r").revision(2),
         ]);
         pair.drive();
-        match waits {
-            true => pair.expect_quiet(),
-            false => pair.expect(["< LDS v2 n4 [l@2]"]),
+        if keeps_order {
+            pair.expect(["< CDS v3 n4 [a@3]", "< LDS v2 n5 [l@2]"]);
+        } else {
+            pair.expect(["< LDS v2 n4 [l@2]"]);
         }
     }
 }

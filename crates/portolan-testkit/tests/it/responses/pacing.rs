@@ -381,7 +381,7 @@ fn with_ordered_transitions() -> Setup {
 }
 
 #[test]
-fn endpoints_do_not_wait_for_paced_clusters_but_listeners_and_routes_do() {
+fn endpoints_do_not_wait_for_paced_clusters_and_listeners_but_routes_do() {
     let source = TestSource::new();
     source.put([
         fixture::static_cluster("a"),
@@ -399,7 +399,10 @@ fn endpoints_do_not_wait_for_paced_clusters_but_listeners_and_routes_do() {
     pair.client.subscribe(&LISTENER, []);
     pair.client.subscribe(&ROUTE, ["r"]);
     pair.drive();
-    source.put([fixture::static_cluster("a").revision(2)]);
+    source.put([
+        fixture::static_cluster("a").revision(2),
+        fixture::listener("l", "r").revision(2),
+    ]);
     pair.drive();
     pair.skip();
 
@@ -407,23 +410,23 @@ fn endpoints_do_not_wait_for_paced_clusters_but_listeners_and_routes_do() {
     source.put([
         fixture::static_cluster("b"),
         fixture::endpoints("e", "2"),
-        fixture::listener("l", "r").revision(2),
+        fixture::listener("l", "r").revision(3),
         fixture::route("r", ["b"]),
     ]);
     pair.drive();
-    pair.expect(["< EDS n6 [e@2]"]);
-    pair.client.answer(&CLUSTER, "5", None);
+    pair.expect(["< EDS n7 [e@2]"]);
+    pair.client.answer(&LISTENER, "6", None);
     pair.drive();
     pair.expect([
-        "> ACK CDS n5",
-        "< CDS n7 [b]",
-        "< LDS n8 [l@2]",
-        "< RDS n9 [r@2]",
+        "> ACK LDS n6",
+        "< CDS n8 [b]",
+        "< LDS n9 [l@3]",
+        "< RDS n10 [r@2]",
     ]);
 }
 
 #[test]
-fn routes_wait_no_longer_than_the_paced_clusters() {
+fn a_changed_route_ends_the_pacing_of_clusters_unless_it_is_paced_itself() {
     let source = TestSource::new();
     source.put([fixture::static_cluster("a"), fixture::route("r", ["a"])]);
     let mut pair = Pair::open(
@@ -439,9 +442,12 @@ fn routes_wait_no_longer_than_the_paced_clusters() {
     pair.skip();
     source.put([fixture::static_cluster("b"), fixture::route("r", ["b"])]);
     pair.drive();
+    pair.expect(["< CDS n4 [b]", "< RDS n5 [r@2]"]);
+    source.put([fixture::static_cluster("c"), fixture::route("r", ["c"])]);
+    pair.drive();
     pair.expect_quiet();
     pair.advance(Duration::from_secs(5));
-    pair.expect(["-- 5s", "< CDS n4 [b]", "< RDS n5 [r@2]"]);
+    pair.expect(["-- 5s", "< CDS n6 [c]", "< RDS n7 [r@3]"]);
 }
 
 #[test]

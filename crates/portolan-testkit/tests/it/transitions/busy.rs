@@ -7,7 +7,7 @@ use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{Facts, Reference, References, TypeUrl};
 use portolan_engine::Event;
-use portolan_engine::StepAsideReason::{OtherChange, OtherStream, Overridden, TimeLimit};
+use portolan_engine::StepAsideReason::{OtherStream, Overridden, TimeLimit};
 use portolan_testkit::fixture::{self, Fixture, FixtureReferences};
 use portolan_testkit::{EnvoyMux, Pair, PlainClient, Setup, TestSource};
 
@@ -47,26 +47,6 @@ fn expect_commit(pair: &mut Pair<CheckedEnvoy>, after: Duration, body: &str) {
 }
 
 #[test]
-fn a_warming_neighbour_that_hides_the_ack_of_a_cluster_costs_two_seconds() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = neighbours(kind);
-        source.put([fixture::cluster("late"), fixture::route("s", ["late"])]);
-        pair.advance(secs(1));
-        source.put([
-            fixture::cluster("b").health_checked(),
-            fixture::route("r", ["b"]),
-        ]);
-        // The two seconds start when nothing but the ACK is missing.
-        pair.advance(secs(3));
-        source.put([fixture::endpoints("b", 1)]);
-        expect_commit(&mut pair, secs(2), "to=b");
-        assert_eq!(steps_aside(&pair.take_events()), [(OtherChange, None)]);
-        assert_eq!(pair.client.envoy.routes()["s"], "to=a");
-        expect_no_faults(&pair);
-    }
-}
-
-#[test]
 fn a_cluster_that_an_earlier_publication_brought_for_another_route_costs_two_seconds() {
     for kind in EnvoyMux::ALL {
         for cluster in [fixture::cluster("b"), fixture::cluster("b").bad()] {
@@ -82,28 +62,13 @@ fn a_cluster_that_an_earlier_publication_brought_for_another_route_costs_two_sec
 }
 
 #[test]
-fn the_cluster_of_a_later_publication_costs_a_finished_change_two_seconds() {
-    for kind in EnvoyMux::ALL {
-        for later in [fixture::cluster("c"), fixture::cluster("c").bad()] {
-            let (source, mut pair) = neighbours(kind);
-            source.put([fixture::cluster("b"), fixture::route("r", ["b"])]);
-            pair.advance(secs(1));
-            source.put([later, fixture::route("r", ["b", "c"])]);
-            pair.advance(secs(1));
-            source.put([fixture::endpoints("b", 1)]);
-            expect_commit(&mut pair, secs(2), "to=b to=c");
-        }
-    }
-}
-
-#[test]
-fn a_cluster_that_is_published_ahead_of_its_route_gets_the_full_time() {
+fn a_wait_starts_with_the_route_and_its_end_names_the_cluster() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = neighbours(kind);
         source.put([fixture::cluster("b")]);
         pair.advance(secs(1));
         source.put([fixture::route("r", ["b"])]);
-        expect_commit(&mut pair, times().max_update_delay(), "to=b");
+        expect_commit(&mut pair, SHORT_WAIT, "to=b");
         let events = pair.take_events();
         assert_eq!(steps_aside(&events), [(TimeLimit, None)]);
         let is_named = |event: &Event| {

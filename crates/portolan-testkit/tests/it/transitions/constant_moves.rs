@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use portolan_engine::Claims;
-use portolan_engine::StepAsideReason::TimeLimit;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, Pair, TestSource};
 
@@ -40,7 +39,10 @@ fn routes_to(pair: &Pair<CheckedEnvoy>, number: u64) -> bool {
 fn a_route_follows_each_move_if_two_round_trips_fit_between_them() {
     for kind in EnvoyMux::ALL {
         let (replica, mut pair) = failed_over(kind, Duration::from_millis(480));
-        pair.advance(secs(1));
+        // No update waits during the reconnect.
+        pair.advance(secs(3));
+        pair.take_events();
+        pair.client.faults.clear();
         for number in 3..16 {
             publish(&replica, generation(number));
             pair.advance(secs(1));
@@ -53,25 +55,5 @@ fn a_route_follows_each_move_if_two_round_trips_fit_between_them() {
         }
         assert_eq!(steps_aside(&pair.take_events()), [], "{kind:?}");
         expect_no_faults(&pair);
-    }
-}
-
-#[test]
-fn a_route_that_moves_within_two_round_trips_waits_for_the_time_limit_or_a_pause() {
-    let limit = times().max_update_delay().as_secs();
-    for kind in EnvoyMux::ALL {
-        let setup = setup().with_latency(Duration::from_millis(260));
-        let (source, mut pair) = serving_with(kind, setup, generation(0));
-        for number in 1..=limit + 3 {
-            publish(&source, generation(number));
-            pair.advance(secs(1));
-            let expected = if number <= limit { 0 } else { limit };
-            let is_expected = routes_to(&pair, expected);
-            assert!(is_expected, "{kind:?} {number}\n{}", pair.transcript());
-        }
-        pair.advance(secs(1));
-        assert!(routes_to(&pair, limit + 3), "{kind:?}");
-        let events = pair.take_events();
-        assert_eq!(steps_aside(&events), [(TimeLimit, None)], "{kind:?}");
     }
 }

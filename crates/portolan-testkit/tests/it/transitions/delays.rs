@@ -77,8 +77,8 @@ fn c246_c251_a_client_that_never_acks_gets_all_changes_after_the_maximum_delays(
             pair.advance(secs(1));
             source.put([fixture::endpoints("b", second)]);
             let clusters = pair.client.resource_names(&CLUSTER);
-            assert_eq!(route(&pair) == "to=b", second >= 20, "{second}");
-            assert_eq!(clusters == ["b".into()], second >= 80, "{second}");
+            assert_eq!(route(&pair) == "to=b", second >= 2, "{second}");
+            assert_eq!(clusters == ["b".into()], second >= 62, "{second}");
         }
         let endpoints = pair
             .client

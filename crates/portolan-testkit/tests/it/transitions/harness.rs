@@ -272,6 +272,18 @@ pub(crate) fn expect_no_faults(pair: &Pair<CheckedEnvoy>) {
     );
 }
 
+/// Asserts that requests failed only for a new cluster, for which nothing waits after a reconnect.
+#[track_caller]
+pub(crate) fn expect_faults_only_for(pair: &Pair<CheckedEnvoy>, new_cluster: &str) {
+    let faults = &pair.client.faults;
+    let marker = format!(": {new_cluster}: ");
+    assert!(
+        faults.iter().all(|fault| fault.contains(&marker)),
+        "{faults:#?}\n{}",
+        pair.transcript()
+    );
+}
+
 /// Asserts that Envoy has no other cluster, and that no request failed.
 #[track_caller]
 pub(crate) fn expect_only(pair: &Pair<CheckedEnvoy>, cluster: &str) {

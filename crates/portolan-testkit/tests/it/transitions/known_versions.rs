@@ -148,31 +148,6 @@ fn a_route_that_a_reconnected_client_requests_late_keeps_its_cluster_until_the_a
     }
 }
 
-#[test]
-fn b28_a_reconnected_client_that_requests_no_clusters_gets_its_listener_after_the_maximum_delay() {
-    for client in both() {
-        let mut client =
-            Reconnected::from(client, inline(&["a"], "a"), &[]).reconnect(inline(&["b"], "b"));
-        client.subscribe(&ENDPOINT, &["a"]);
-        client.subscribe(&LISTENER, &[]);
-        client.pair.advance(times().max_update_delay() - secs(1));
-        assert_eq!(client.body(&LISTENER, "l"), "to=a");
-        client.pair.advance(secs(1));
-        assert_eq!(client.body(&LISTENER, "l"), "to=b");
-    }
-}
-
-/// A warming cluster would become active without endpoints. SotW responses cannot remove endpoints.
-#[test]
-fn b28_removals_of_endpoints_are_delayed_until_a_reconnected_client_has_requested_clusters() {
-    let mut client = after_a_moved_route(PlainClient::delta());
-    client.subscribe(&ENDPOINT, &["a"]);
-    assert!(client.pair.client.resources(&ENDPOINT).contains_key("a"));
-    client.subscribe(&CLUSTER, &[]);
-    client.pair.advance(secs(60));
-    assert!(client.pair.client.resources(&ENDPOINT).is_empty());
-}
-
 /// Other types are on other streams.
 #[test]
 fn removed_endpoints_are_removed_at_once_on_a_stream_of_their_type() {
@@ -195,45 +170,15 @@ fn a_reconnected_client_that_requests_routes_first_gets_them_at_once() {
     }
 }
 
-/// The client may have been waiting for this route configuration, whose cluster is not ready.
-#[test]
-fn a_route_configuration_that_a_reconnected_client_requests_later_waits_for_its_cluster() {
-    for client in both() {
-        let mut next = routed_to("a");
-        next.extend([fixture::cluster("b"), fixture::route("s", ["b"])]);
-        let mut client = Reconnected::from(client, routed_to("a"), &["r"]).reconnect(next);
-        client.subscribe(&CLUSTER, &[]);
-        client.subscribe(&ROUTE, &["r"]);
-        client.subscribe(&ENDPOINT, &["a", "b"]);
-        client.pair.client.subscribe(&ROUTE, ["r", "s"]);
-        client.pair.advance(secs(10));
-        let routes = client.pair.client.resource_names(&ROUTE);
-        assert_eq!(routes, ["r".into()], "{}", client.pair.transcript());
-        client.source.put([fixture::endpoints("b", "1")]);
-        client.pair.drive();
-        assert_eq!(client.body(&ROUTE, "s"), "to=b");
-    }
-}
-
 /// In SotW, a version covers all resources of a wildcard subscription.
 #[test]
-fn a_listener_of_a_reconnected_wildcard_client_waits_for_its_cluster_and_keeps_the_old_one() {
+fn a_listener_of_a_reconnected_wildcard_client_keeps_its_old_cluster_while_it_drains() {
     for client in both() {
-        let mut next = inline(&["b"], "b");
-        let late = next.remove(1);
-        let mut client = Reconnected::from(client, inline(&["a"], "a"), &[]).reconnect(next);
+        let mut client =
+            Reconnected::from(client, inline(&["a"], "a"), &[]).reconnect(inline(&["b"], "b"));
         client.subscribe(&CLUSTER, &[]);
         client.subscribe(&ENDPOINT, &["a", "b"]);
         client.subscribe(&LISTENER, &[]);
-        client.pair.advance(secs(10));
-        assert_eq!(
-            client.body(&LISTENER, "l"),
-            "to=a",
-            "{}",
-            client.pair.transcript()
-        );
-        client.source.put([late]);
-        client.pair.drive();
         assert_eq!(client.body(&LISTENER, "l"), "to=b");
         client
             .pair
@@ -304,18 +249,6 @@ fn an_unknown_version_of_routes_delays_removals_until_removed_routes_are_unsubsc
     assert_eq!(client.clusters(), ["b"], "{}", client.pair.transcript());
 }
 
-/// The server cannot send the previous listeners, so it sends none.
-#[test]
-fn listeners_with_an_unknown_version_wait_until_the_client_has_requested_clusters() {
-    let client = Reconnected::from(PlainClient::sotw(), inline(&["a"], "a"), &[]);
-    let mut client = client.reconnect(inline(&["b"], "b"));
-    client.subscribe(&ENDPOINT, &["a"]);
-    client.subscribe_with_version(&LISTENER, &[], "unknown");
-    assert_eq!(client.body(&LISTENER, "l"), "to=a");
-    client.pair.advance(times().max_update_delay());
-    assert_eq!(client.body(&LISTENER, "l"), "to=b");
-}
-
 #[test]
 fn subscribed_endpoints_identify_the_clusters_of_a_client_with_an_unknown_version() {
     let client = Reconnected::from(PlainClient::sotw(), routed_to("a"), &["r"]);
@@ -326,9 +259,6 @@ fn subscribed_endpoints_identify_the_clusters_of_a_client_with_an_unknown_versio
     assert_eq!(client.clusters(), ["a"]);
     client.pair.advance(secs(1));
     assert_eq!(client.clusters(), ["a", "b"]);
-    client.pair.client.subscribe(&ROUTE, ["r", "s"]);
-    client.pair.drive();
-    assert_eq!(client.pair.client.resource_names(&ROUTE), ["r".into()]);
 }
 
 /// The listener and the routes are unchanged, so they need no response.

@@ -10,7 +10,6 @@ mod events;
 mod grpc_model;
 pub(crate) mod harness;
 mod hidden_nacks;
-mod idle_clusters;
 mod inputs;
 mod judge;
 mod known_versions;

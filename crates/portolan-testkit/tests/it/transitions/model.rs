@@ -129,10 +129,8 @@ enum Op {
     Pass(u64),
     /// Changes all clusters, after the transitions so far have ended.
     Redefine,
-    /// Publishes new clusters whose endpoints follow after Envoy has stopped waiting for them.
-    Late(Config),
-    /// Publishes while the client is disconnected for some milliseconds. Its server may be restarted.
-    Reconnect(Config, u64, bool),
+    /// The client is disconnected for some milliseconds while removals are delayed. Its server may be restarted.
+    Reconnect(u64, bool),
 }
 
 fn configs() -> impl Strategy<Value = Config> {
@@ -171,13 +169,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
             .prop_map(|(config, read, send, window)| Op::Stall(config, read, send, window)),
         2 => pass().prop_map(Op::Pass),
         1 => Just(Op::Redefine),
-        2 => configs().prop_map(|config| Op::Late(Config {
-            late: (0..CLUSTERS).collect(),
-            bad: None,
-            ..config
-        })),
-        2 => (configs(), soon(), any::<bool>())
-            .prop_map(|(config, ms, restarted)| Op::Reconnect(config, ms, restarted)),
+        2 => (soon(), any::<bool>()).prop_map(|(ms, restarted)| Op::Reconnect(ms, restarted)),
     ];
     vec(op, 1..20)
 }
@@ -238,26 +230,10 @@ impl Run {
                 self.current.definition += 1;
                 self.complete(secs(2));
             }
-            Op::Late(config) => {
-                self.complete(secs(2));
-                // A route waits only 2 s for the assignment of a cluster that Envoy has.
-                let active = clusters(&self.pair);
-                let mut config = config.clone();
-                config
-                    .late
-                    .retain(|cluster| !active.contains(&format!("c{cluster}")));
-                self.publish(&config);
-                self.pair.advance(secs(18));
-                self.complete(secs(2));
-            }
-            Op::Reconnect(config, ms, restarted) => {
+            Op::Reconnect(ms, restarted) => {
                 let restarted = *restarted && can_restart;
-                // A cluster whose removal has no ACK is unknown after a reconnect. If it returns, it counts as replaced.
-                let lines = self.pair.transcript().lines().iter().rev();
-                let mut recent = lines.filter(|line| line.starts_with("< CDS")).take(2);
-                if recent.any(|line| line.contains("-[")) {
-                    self.pair.drive();
-                }
+                // No update waits across a reconnect, or until the client has requested all its types.
+                self.complete(secs(1));
                 self.pair.disconnect();
                 self.pair.client.ignore_replaced_listeners();
                 self.pair.advance(Duration::from_millis(*ms));
@@ -265,22 +241,13 @@ impl Run {
                     self.source = TestSource::new();
                     self.pair.client.tolerate_missing();
                 }
-                // Envoy requests no clusters while one is warming. Without its endpoints, that outlasts the time limits.
-                let warming = self.pair.client.envoy.warming_clusters();
-                let mut config = config.clone();
-                for cluster in warming.iter().filter_map(|name| name[1..].parse().ok()) {
-                    config.spare.insert(cluster);
-                    config.late.remove(&cluster);
+                self.publish(&self.current.clone());
+                if restarted {
+                    self.pair.connect_to(&self.source);
+                } else {
+                    self.pair.connect();
                 }
-                self.publish(&config);
-                match restarted {
-                    true => self.pair.connect_to(&self.source),
-                    false => self.pair.connect(),
-                }
-                if !warming.is_empty() {
-                    self.pair.drive();
-                }
-                self.pair.advance(Duration::from_millis(*ms));
+                self.pair.advance(secs(2));
             }
         }
     }
@@ -304,7 +271,7 @@ fn run(kind: EnvoyMux, latency: u64, first: &Config, ops: &[Op]) -> Result<(), S
         // After a NACK the client has resources that it does not report when it reconnects, and only the server that
         // received the NACK knows that.
         can_restart &= run.current.bad.is_none();
-        // A unit that changes again waits only 2 s more for its clusters.
+        // A unit waits only 2 s for its clusters.
         if run.current.bad.is_some() || run.pair.now() > settled + Duration::from_millis(600) {
             let was_nacked = run.current.bad.is_some();
             // Removed route configurations of a NACKed response count as NACKed until they have drained.

@@ -60,7 +60,7 @@ fn a_route_waits_for_late_endpoints() {
         let mut next = routed_to("b");
         next.retain(|fixture| fixture.clone().build().type_url() != &ENDPOINT);
         publish(&source, next);
-        pair.advance(secs(3));
+        pair.advance(secs(1));
         assert_eq!(pair.client.envoy.routes()["r"], "to=a");
         publish(&source, routed_to("b"));
         pair.drive();
@@ -73,7 +73,7 @@ fn a_route_waits_for_late_endpoints() {
 }
 
 #[test]
-fn c251_c252_a_route_is_sent_after_the_maximum_delay_whatever_else_is_published() {
+fn c251_c252_a_route_is_sent_after_its_time_limit_whatever_else_is_published() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         for revision in 0..19 {
@@ -83,10 +83,10 @@ fn c251_c252_a_route_is_sent_after_the_maximum_delay_whatever_else_is_published(
             next.push(fixture::route("r", ["b"]));
             next.push(fixture::route("other", [""; 0]).revision(revision));
             publish(&source, next);
-            pair.advance(secs(1));
+            pair.advance(SHORT_WAIT / 20);
         }
         assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
-        pair.advance(secs(1));
+        pair.advance(SHORT_WAIT / 20);
         let route = pair.client.envoy.routes()["r"].clone();
         assert_eq!(route, "to=b", "{kind:?}\n{}", pair.transcript());
         assert_eq!(timeouts(&pair.take_events()), 1);
@@ -274,33 +274,6 @@ fn a_route_that_was_nacked_with_an_invalid_one_is_sent_again_when_that_was_remov
     }
 }
 
-/// This delay has no timeout.
-#[test]
-fn a_route_waits_for_a_rejected_cluster() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("a"));
-        let mut next = routed_to("b");
-        next[0] = fixture::cluster("b").bad();
-        publish(&source, next);
-        pair.advance(secs(300));
-        assert_eq!(
-            pair.client.envoy.routes()["r"],
-            "to=a",
-            "{}",
-            pair.transcript()
-        );
-        publish(&source, routed_to("b"));
-        pair.advance(secs(1));
-        assert_eq!(
-            pair.client.envoy.routes()["r"],
-            "to=b",
-            "{}",
-            pair.transcript()
-        );
-        expect_no_faults(&pair);
-    }
-}
-
 #[test]
 fn a_cluster_that_is_published_again_is_not_removed() {
     for kind in EnvoyMux::ALL {
@@ -379,7 +352,7 @@ fn a_route_configuration_is_not_removed_before_its_listener_has_drained_if_the_n
             fixture::tcp_listener("m").routes_to("b"),
         ];
         publish(&source, next.clone());
-        pair.advance(secs(10));
+        pair.advance(secs(1));
         assert!(pair.client.envoy.listeners().contains_key("l"), "{kind:?}");
         source.put([fixture::endpoints("b", "1")]);
         pair.advance(DRAIN + secs(4));
@@ -401,7 +374,7 @@ fn a_route_configuration_is_not_removed_before_its_listener_has_drained_if_the_n
             fixture::route("s", ["b"]),
         ];
         publish(&source, next);
-        pair.advance(secs(14));
+        pair.advance(secs(1));
         source.put([fixture::endpoints("b", "1")]);
         pair.advance(DRAIN - secs(1));
         expect_no_faults(&pair);
@@ -511,7 +484,7 @@ fn a_listener_is_replaced_by_another_in_one_step() {
         let mut next = all("m", "b").to_vec();
         drop(next.remove(1));
         publish(&source, next);
-        pair.advance(secs(2));
+        pair.advance(secs(1));
         let listeners: Vec<_> = pair.client.envoy.listeners().into_keys().collect();
         assert_eq!(listeners, ["l".into()], "{kind:?}\n{}", pair.transcript());
         publish(&source, all("m", "b"));

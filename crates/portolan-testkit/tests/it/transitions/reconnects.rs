@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_testkit::{EnvoyMux, Pair, PlainClient, TestSource, fixture};
 
 use crate::transitions::harness::*;
@@ -16,50 +16,22 @@ fn responses(pair: &Pair<CheckedEnvoy>) -> Vec<&str> {
 }
 
 #[test]
-fn b25_b26_b30_a_reconnected_client_gets_a_moved_route_after_its_endpoints() {
+fn b30_a_reconnected_client_gets_a_moved_route_at_once_and_keeps_the_old_cluster_for_the_grace_period()
+ {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         pair.disconnect();
-        let mut next = routed_to("b");
-        let late = next.remove(1);
-        publish(&source, next);
+        publish(&source, routed_to("b"));
         pair.connect();
-        pair.advance(secs(10));
-        assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
-        source.put([late]);
         pair.drive();
         assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
         assert_eq!(clusters(&pair), ["a", "b"], "{kind:?}");
         pair.advance(times().grace_period() + secs(1));
         assert_eq!(clusters(&pair), ["b"], "{}", pair.transcript());
-        expect_no_faults(&pair);
-        assert_eq!(timeouts(&pair.take_events()), 0);
+        expect_faults_only_for(&pair, "b");
     }
 }
 
-/// In delta, `initial_resource_versions` is enough: the server does not need the content of these resources.
-#[test]
-fn b26_b30_a_delta_client_of_a_restarted_server_gets_a_moved_route_after_its_endpoints() {
-    let (_, mut pair) = serving(EnvoyMux::Delta, routed_to("a"));
-    let restarted = TestSource::new();
-    let mut next = routed_to("b");
-    let late = next.remove(1);
-    publish(&restarted, next);
-    pair.connect_to(&restarted);
-    pair.advance(secs(10));
-    assert_eq!(pair.client.envoy.routes()["r"], "to=a");
-    assert_eq!(clusters(&pair), ["a"]);
-    restarted.put([late]);
-    pair.drive();
-    assert_eq!(pair.client.envoy.routes()["r"], "to=b");
-    pair.advance(times().grace_period() + secs(1));
-    assert_eq!(clusters(&pair), ["b"], "{}", pair.transcript());
-    expect_no_faults(&pair);
-    assert_eq!(timeouts(&pair.take_events()), 0);
-}
-
-/// After a restart, the server does not know which endpoints the removed cluster `b` uses. When it removes them, the endpoints
-/// of `a` are still in use.
 #[test]
 fn a_changed_cluster_keeps_its_endpoints_when_a_cluster_of_an_earlier_server_is_removed() {
     let other = [fixture::cluster("b"), fixture::endpoints("b", "1")];
@@ -76,7 +48,7 @@ fn a_changed_cluster_keeps_its_endpoints_when_a_cluster_of_an_earlier_server_is_
     publish(&restarted, next);
     pair.advance(secs(10));
     assert_eq!(clusters(&pair), ["a"], "{}", pair.transcript());
-    expect_no_faults(&pair);
+    expect_faults_only_for(&pair, "c");
 }
 
 /// Only a server that published a version knows its content. Others have no reason to delay a change.
@@ -95,7 +67,7 @@ fn a_sotw_client_with_an_unknown_version_gets_changes_without_delay() {
 
 /// Versions depend only on the content, so they are the same on each replica and after each restart.
 #[test]
-fn a_restarted_server_that_published_the_version_of_a_client_moves_its_route_safely() {
+fn a_restarted_server_that_published_the_version_of_a_client_removes_its_old_cluster_last() {
     for kind in EnvoyMux::ALL {
         let (_, mut pair) = serving(kind, routed_to("a"));
         let restarted = TestSource::new();
@@ -104,7 +76,7 @@ fn a_restarted_server_that_published_the_version_of_a_client_moves_its_route_saf
         pair.connect_to(&restarted);
         pair.advance(secs(20));
         assert_eq!(clusters(&pair), ["b"], "{kind:?}\n{}", pair.transcript());
-        expect_no_faults(&pair);
+        expect_faults_only_for(&pair, "b");
     }
 }
 
@@ -142,7 +114,7 @@ fn b30_a_transition_continues_after_a_reconnect() {
         assert_eq!(pair.client.envoy.routes()["r"], "to=c", "{kind:?}");
         pair.advance(secs(20));
         assert_eq!(clusters(&pair), ["c"], "{kind:?}");
-        expect_no_faults(&pair);
+        expect_faults_only_for(&pair, "c");
     }
 }
 
@@ -155,7 +127,7 @@ fn a_transition_continues_on_another_replica() {
         assert_eq!(clusters(&pair), ["a", "b", "c", "d"], "{kind:?}");
         pair.advance(secs(20));
         assert_eq!(clusters(&pair), ["d"], "{kind:?}");
-        expect_no_faults(&pair);
+        expect_faults_only_for(&pair, "d");
     }
 }
 
@@ -185,7 +157,7 @@ fn a_transition_continues_on_a_replica_that_missed_publications() {
         );
         pair.advance(secs(20));
         assert_eq!(clusters(&pair), ["d"], "{kind:?}");
-        expect_no_faults(&pair);
+        expect_faults_only_for(&pair, "d");
     }
 }
 
@@ -203,7 +175,7 @@ fn a_transition_continues_on_a_replica_that_publishes_half_a_second_later() {
 
 /// If a cluster is warming, Envoy requests endpoints first after a reconnect, and clusters last.
 #[test]
-fn b28_routes_wait_after_a_reconnect_until_envoy_has_requested_clusters() {
+fn b28_a_warming_cluster_gets_its_endpoints_first_after_a_reconnect() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         let mut next = routed_to("b");
@@ -257,42 +229,6 @@ fn routes_to_existing_clusters_are_sent_before_clusters_are_requested() {
     }
 }
 
-/// The route configuration changed while Envoy was disconnected, and refers to a cluster that Envoy lacks.
-#[test]
-fn a_scope_gets_the_former_version_of_its_route_configuration_while_the_new_one_is_delayed() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving_scope(kind);
-        let with_late = |cluster: &str| {
-            let late = fixture::cluster("late");
-            scope_to("r2", cluster).into_iter().chain([late])
-        };
-        publish(&source, with_late("b"));
-        let mut steps = 0..100;
-        while pair.client.envoy.missing().is_empty() && steps.next().is_some() {
-            pair.advance(LATENCY / 2);
-        }
-        pair.disconnect();
-        publish(&source, with_late("c"));
-        pair.connect();
-        pair.connect();
-        pair.advance(LATENCY * 5);
-        assert_eq!(
-            pair.client.envoy.routes()["r2"],
-            "to=b",
-            "{}",
-            pair.transcript()
-        );
-        pair.advance(secs(60));
-        assert_eq!(
-            pair.client.envoy.routes()["r2"],
-            "to=c",
-            "{}",
-            pair.transcript()
-        );
-        expect_no_faults(&pair);
-    }
-}
-
 /// Envoy keeps a route configuration that a response does not contain, and may still use it.
 #[test]
 fn a_route_configuration_that_is_missing_in_the_last_response_keeps_its_cluster() {
@@ -320,40 +256,10 @@ fn a_route_configuration_that_is_missing_in_the_last_response_keeps_its_cluster(
         publish(&source, routed_to("b"));
         pair.connect();
         pair.advance(secs(10));
-        expect_no_faults(&pair);
+        expect_faults_only_for(&pair, "b");
+        pair.client.faults.clear();
         pair.advance(DRAIN + secs(60));
         expect_only(&pair, "b");
-    }
-}
-
-/// In SotW, a version shows what the client accepted last. It may have unsubscribed from a resource since then.
-#[test]
-fn a_route_configuration_that_is_subscribed_again_is_new_to_the_client() {
-    let warming = |cluster: &str| {
-        let mut resources = routed_to(cluster);
-        drop(resources.remove(1));
-        resources[1] = fixture::listener("l", "s");
-        resources[2] = fixture::route("s", [cluster]);
-        resources
-    };
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("b"));
-        publish(&source, warming("a"));
-        source.put([fixture::endpoints("a", "1")]);
-        pair.drive();
-        publish(&source, routed_to("b"));
-        pair.advance(DRAIN + secs(30));
-        assert!(!pair.client.envoy.routes().contains_key("s"), "{kind:?}");
-        publish(&source, warming("a"));
-        pair.drive();
-        pair.disconnect();
-        publish(&source, warming("c"));
-        pair.connect();
-        pair.advance(secs(10));
-        expect_no_faults(&pair);
-        source.put([fixture::endpoints("c", "1")]);
-        pair.advance(DRAIN + secs(60));
-        expect_only(&pair, "c");
     }
 }
 
@@ -401,75 +307,7 @@ fn a_scope_gets_its_route_configuration_if_the_stream_ended_before_the_request()
         pair.connect();
         pair.advance(LATENCY * 5);
         assert_eq!(pair.client.envoy.missing(), [], "{}", pair.transcript());
-        expect_no_faults(&pair);
-    }
-}
-
-/// A route follows a static cluster without its ACK, so a broken connection can lose both.
-#[test]
-fn a_route_that_was_lost_together_with_its_cluster_is_not_sent_alone() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("a"));
-        pair.set_reading(false);
-        source.put([fixture::static_cluster("b"), fixture::route("r", ["b"])]);
-        pair.advance(secs(1));
-        pair.disconnect();
-        pair.set_reading(true);
-        publish(&source, routed_to("late"));
-        source.remove(&ENDPOINT, ["late"]);
-        pair.connect();
-        pair.advance(secs(1));
-        expect_no_faults(&pair);
-    }
-}
-
-/// The set that Envoy ACKed last has the published version of `r2`, but Envoy has neither this version nor its cluster.
-#[test]
-fn a_route_configuration_that_returns_to_its_acked_version_waits_for_its_cluster() {
-    for kind in EnvoyMux::ALL {
-        let to_late = || fixture::route("r2", ["late"]);
-        let resources = scope_to("r1", "a").into_iter().chain([to_late()]);
-        let (source, mut pair) = serving_with(kind, setup().with_latency(LATENCY), resources);
-        publish(&source, scope_to("r2", "a"));
-        pair.advance(LATENCY + LATENCY / 2);
-        pair.disconnect();
-        source.put([fixture::cluster("late"), to_late()]);
-        pair.connect();
-        pair.advance(LATENCY * 5);
-        assert_eq!(pair.client.envoy.routes()["r2"], "to=a", "{kind:?}");
-    }
-}
-
-/// The first SotW response repeats all clusters. Those that Envoy had cannot be the reason why its ACK is missing.
-#[test]
-fn a_move_during_a_restart_waits_for_a_slow_cluster_as_long_as_on_one_stream() {
-    let checked = || {
-        [
-            fixture::cluster("other").health_checked(),
-            fixture::endpoints("other", "1"),
-        ]
-    };
-    for kind in EnvoyMux::ALL {
-        let old = || routed_to("a").into_iter().chain(checked());
-        let (_, mut pair) = serving(kind, old());
-        let restarted = TestSource::new();
-        publish(&restarted, old());
-        // The cluster warms until its secret arrives.
-        let mut next = routed_to("b");
-        next[0] = fixture::cluster("b").uses_secret("late");
-        publish(&restarted, next.into_iter().chain(checked()));
-        pair.connect_to(&restarted);
-        pair.advance(secs(10));
-        assert_eq!(
-            pair.client.envoy.routes()["r"],
-            "to=a",
-            "{}",
-            pair.transcript()
-        );
-        restarted.put([fixture::secret("late")]);
-        pair.advance(secs(10));
-        assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
-        expect_no_faults(&pair);
+        expect_faults_only_for(&pair, "late");
     }
 }
 
@@ -496,31 +334,5 @@ fn a_restarted_server_stops_waiting_for_a_client_with_clusters_in_its_bootstrap(
         pair.advance(secs(wait));
         let listener = pair.client.resources(&LISTENER)["l"].body();
         assert!(listener.ends_with(to.as_bytes()), "{}", pair.transcript());
-    }
-}
-
-#[test]
-fn a_move_during_a_reconnect_waits_although_a_neighbours_cluster_changes() {
-    let neighbour = |revision| {
-        let listener = fixture::tcp_listener("other").routes_to("other").port(2);
-        [
-            fixture::static_cluster("other").revision(revision),
-            listener,
-        ]
-    };
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("a").into_iter().chain(neighbour(1)));
-        pair.disconnect();
-        let mut next = routed_to("b");
-        drop(next.remove(1));
-        publish(&source, next.into_iter().chain(neighbour(2)));
-        pair.connect();
-        pair.advance(secs(10));
-        assert_eq!(
-            pair.client.envoy.routes()["r"],
-            "to=a",
-            "{}",
-            pair.transcript()
-        );
     }
 }

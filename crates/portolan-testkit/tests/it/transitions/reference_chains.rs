@@ -4,7 +4,6 @@ use portolan_core::TypeUrl;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
-use portolan_engine::Event;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, Pair, PlainClient, TestSource};
 
@@ -23,13 +22,12 @@ fn a_listener_keeps_its_routes_until_the_cluster_of_the_new_ones_is_ready() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         publish(&source, moved_listener());
-        pair.advance(secs(17));
+        pair.advance(secs(1));
         assert_eq!(pair.client.envoy.listeners()["l"], "rds=r", "{kind:?}");
         source.put([fixture::endpoints("b", "1")]);
         pair.advance(secs(1));
         assert_eq!(pair.client.envoy.listeners()["l"], "rds=q", "{kind:?}");
         assert_eq!(pair.client.envoy.routes()["q"], "to=b", "{kind:?}");
-        assert_eq!(pair.client.envoy.fetch_timeouts(), 1, "that of endpoints");
         expect_no_faults(&pair);
         assert_eq!(timeouts(&pair.take_events()), 0);
     }
@@ -40,7 +38,7 @@ fn a_listener_and_its_routes_are_sent_together_when_their_delay_times_out() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
         publish(&source, moved_listener());
-        pair.advance(times().max_update_delay() - secs(1));
+        pair.advance(SHORT_WAIT - secs(1));
         assert_eq!(pair.client.envoy.listeners()["l"], "rds=r", "{kind:?}");
         pair.advance(secs(1));
         assert_eq!(pair.client.envoy.listeners()["l"], "rds=q", "{kind:?}");
@@ -58,7 +56,7 @@ fn a_listener_waits_for_the_cluster_of_its_first_route_configuration() {
         let late = next.remove(1);
         next.extend([fixture::cluster("a"), fixture::endpoints("a", "1")]);
         publish(&source, next);
-        pair.advance(secs(10));
+        pair.advance(secs(1));
         assert_eq!(pair.client.envoy.listeners()["l"], "to=a", "{kind:?}");
         source.put([late]);
         pair.drive();
@@ -102,7 +100,7 @@ fn a_scope_keeps_its_route_configuration_until_the_cluster_of_the_new_one_is_rea
             fixture::route("q", ["b"]),
             fixture::cluster("b"),
         ]);
-        pair.advance(secs(19));
+        pair.advance(secs(1));
         assert_eq!(body(&pair, &SCOPED_ROUTE, "s"), "rds=r");
         source.put([fixture::endpoints("b", "1")]);
         pair.drive();
@@ -121,7 +119,7 @@ fn a_listener_waits_for_the_cluster_of_its_extension_configuration() {
             fixture::extension_config("e").routes_to("b"),
             fixture::cluster("b"),
         ]);
-        pair.advance(secs(19));
+        pair.advance(secs(1));
         assert_eq!(body(&pair, &LISTENER, "l"), "");
         pair.client.subscribe(&EXTENSION_CONFIG, ["e"]);
         pair.drive();
@@ -144,62 +142,10 @@ fn a_listener_waits_for_the_virtual_hosts_of_its_new_route_configuration() {
         fixture::virtual_host("q/h").routes_to("b"),
         fixture::cluster("b"),
     ]);
-    pair.advance(secs(19));
+    pair.advance(secs(1));
     assert_eq!(body(&pair, &LISTENER, "l"), "rds=r");
     pair.client.subscribe(&VIRTUAL_HOST, ["q/h"]);
     pair.advance(secs(1));
     assert_eq!(body(&pair, &LISTENER, "l"), "rds=q");
     assert_eq!(body(&pair, &VIRTUAL_HOST, "q/h"), "to=b");
-}
-
-/// The cluster comes from an earlier publication.
-#[test]
-fn a_listener_that_refers_to_a_delayed_route_later_waits_two_seconds() {
-    for client in both() {
-        let served = [fixture::listener("l", "r"), fixture::route("r", ["a"])];
-        let types: [(&TypeUrl, &[&str]); 2] = [(&LISTENER, &[]), (&ROUTE, &["r"])];
-        let (source, mut pair) = subscribed(client, &served, &types);
-        source.put([fixture::route("q", ["b"]), fixture::cluster("b")]);
-        pair.advance(secs(12));
-        source.put([fixture::listener("l", "q")]);
-        pair.advance(secs(1));
-        assert_eq!(body(&pair, &LISTENER, "l"), "rds=r");
-        pair.advance(secs(1));
-        assert_eq!(body(&pair, &LISTENER, "l"), "rds=q");
-        pair.client.subscribe(&ROUTE, ["r", "q"]);
-        pair.drive();
-        assert_eq!(body(&pair, &ROUTE, "q"), "to=b");
-        let events = pair.take_events();
-        let is_delayed = |event: &&Event| matches!(event, Event::UpdateDelayed { .. });
-        assert_eq!(events.iter().filter(is_delayed).count(), 1);
-    }
-}
-
-#[test]
-fn a_reconnected_client_gets_no_route_to_a_cluster_that_still_has_no_endpoints() {
-    for kind in EnvoyMux::ALL {
-        let source = TestSource::new();
-        let scoped = |route: &'static str, more: Vec<Fixture>| {
-            let scope = [fixture::scoped_route("s", route)];
-            let listener = [fixture::tcp_listener("scoped").uses_scopes()];
-            routed_to("a")
-                .into_iter()
-                .chain(scope)
-                .chain(listener)
-                .chain(more)
-        };
-        publish(&source, scoped("r", vec![]));
-        let mut pair = Pair::open(CheckedEnvoy::new(kind), &source, setup());
-        pair.advance(secs(1));
-        publish(&source, scoped("r", vec![fixture::cluster("b")]));
-        pair.drive();
-        pair.disconnect();
-        let next = vec![fixture::cluster("b"), fixture::route("next", ["b"])];
-        publish(&source, scoped("next", next));
-        pair.connect();
-        pair.advance(secs(18));
-        source.put([fixture::endpoints("b", "1")]);
-        pair.advance(secs(5));
-        expect_no_faults(&pair);
-    }
 }

@@ -102,7 +102,7 @@ fn a_route_configuration_is_not_removed_before_its_listener() {
         let (source, mut pair) = serving(kind, routed_to("a"));
         let next = |cluster| [cluster, fixture::tcp_listener("m").routes_to("b")];
         publish(&source, next(fixture::static_cluster("b").bad()));
-        pair.advance(secs(300));
+        pair.advance(secs(1));
         assert!(pair.client.envoy.listeners().contains_key("l"), "{kind:?}");
         assert!(pair.client.envoy.routes().contains_key("r"), "{kind:?}");
         publish(&source, next(fixture::static_cluster("b")));

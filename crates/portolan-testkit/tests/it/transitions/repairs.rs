@@ -48,7 +48,7 @@ fn the_repair_of_a_route_loses_no_request() {
         let mut moved = routed_to("b");
         let endpoints = moved.remove(1);
         publish(&source, moved);
-        pair.advance(secs(10));
+        pair.advance(secs(1));
         assert_eq!(route(&pair), "to=a", "{}", pair.transcript());
         source.put([endpoints]);
         pair.advance(secs(10));
@@ -65,7 +65,7 @@ fn the_repair_of_a_listener_loses_no_request() {
         let mut moved = inline(&["b"], "b");
         let endpoints = moved.remove(1);
         publish(&source, moved);
-        pair.advance(secs(10));
+        pair.advance(secs(1));
         source.put([endpoints]);
         pair.advance(DRAIN + secs(10));
         expect_only(&pair, "b");

@@ -64,19 +64,6 @@ fn a_cluster_that_never_warms_delays_each_change_by_two_seconds() {
 }
 
 #[test]
-fn a_cluster_without_endpoints_gets_the_full_time_beside_one_that_never_warms() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = stuck(kind);
-        let [cluster, _, moved] = checked("b");
-        source.put([cluster, moved]);
-        pair.advance(times().max_update_delay() - secs(1));
-        assert_eq!(route(&pair), "to=a", "{kind:?}");
-        pair.advance(secs(1));
-        assert_eq!(route(&pair), "to=b", "{kind:?}");
-    }
-}
-
-#[test]
 fn removed_clusters_do_not_delay_routes_while_a_cluster_never_warms() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = stuck(kind);

@@ -1,7 +1,5 @@
 //! Units, their time limits, and the cases in which the server does not delay them.
 
-use std::time::Duration;
-
 use portolan_core::well_known::{CLUSTER, ENDPOINT, FILTER_CHAIN, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Facts, Name, Reference, References, Snapshot, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd, Transitions};
@@ -19,20 +17,6 @@ fn to_late() -> Vec<Fixture> {
     let mut all = routed_to("late");
     drop(all.remove(1));
     all
-}
-
-/// The unit, cluster and remaining time of each event with the details of a delay.
-fn details(events: &[Event]) -> Vec<(&str, &str, Option<Duration>)> {
-    let details = events.iter().filter_map(|event| match event {
-        Event::UpdateWaits {
-            unit,
-            awaits,
-            remaining,
-            ..
-        } => Some((unit.as_str(), awaits.as_str(), *remaining)),
-        _ => None,
-    });
-    details.collect()
 }
 
 #[test]
@@ -88,7 +72,7 @@ fn a_virtual_host_waits_for_the_filter_of_its_listener() {
         &source,
         opened.into_iter().chain([fixture::cluster("auth")]),
     );
-    pair.advance(secs(19));
+    pair.advance(secs(1));
     assert_eq!(pair.client.resources(&VIRTUAL_HOST)["r/h"].body(), "");
     pair.advance(secs(1));
     assert_eq!(pair.client.resources(&VIRTUAL_HOST)["r/h"].body(), "to=a");
@@ -115,7 +99,7 @@ fn a_filter_chain_waits_for_its_cluster_and_drains_from_the_old_one() {
             Vec::from_iter(chains.into_iter().map(|(_, body)| body))
         };
         publish(&source, all("b"));
-        pair.advance(secs(3));
+        pair.advance(secs(1));
         assert_eq!(chains(&pair), ["to=a", "to=other"], "{kind:?}");
         source.put([fixture::endpoints("b", 1)]);
         pair.advance(DRAIN);
@@ -127,48 +111,15 @@ fn a_filter_chain_waits_for_its_cluster_and_drains_from_the_old_one() {
 }
 
 #[test]
-fn a_unit_that_changes_again_waits_two_seconds_more_also_after_a_reconnect() {
-    for (kind, reconnects) in EnvoyMux::ALL
-        .into_iter()
-        .flat_map(|kind| [(kind, false), (kind, true)])
-    {
-        let (source, mut pair) = serving(kind, routed_to("a"));
-        source.put([
-            fixture::static_cluster("b").bad(),
-            fixture::route("r", ["a", "b"]),
-        ]);
-        pair.advance(secs(100));
-        assert_eq!(details(&pair.take_events()).last(), Some(&("l", "b", None)));
-        for revision in 0..2 {
-            source.put([fixture::route("r", ["a", "b"]).revision(revision)]);
-            if reconnects {
-                pair.connect();
-            }
-            pair.advance(Duration::from_millis(999));
-            assert_eq!(route(&pair), "to=a", "{kind:?}\n{}", pair.transcript());
-        }
-        assert!(details(&pair.take_events()).contains(&("l", "b", Some(secs(2)))));
-        pair.advance(Duration::from_millis(2));
-        assert_eq!(
-            route(&pair),
-            "to=a to=b rev=1",
-            "{kind:?}\n{}",
-            pair.transcript()
-        );
-    }
-}
-
-#[test]
-fn reconnects_extend_neither_the_delay_of_an_update_nor_that_of_a_removal() {
+fn reconnects_do_not_extend_the_delay_of_a_removal() {
     for kind in EnvoyMux::ALL {
         let (source, mut pair) = serving(kind, routed_to("a"));
-        publish(&source, to_late());
+        publish(&source, routed_to("b"));
         for second in (2..=30).step_by(2) {
             pair.advance(secs(2));
-            assert_eq!(route(&pair) == "to=late", second >= 20, "{kind:?} {second}");
             assert_eq!(
-                clusters(&pair) == ["late"],
-                second >= 26,
+                clusters(&pair) == ["b"],
+                second >= 6,
                 "{kind:?} {second}\n{}",
                 pair.transcript()
             );
@@ -217,7 +168,7 @@ fn an_operator_ends_the_delays_that_a_nack_causes() {
         let mut next = routed_to("b");
         next[0] = fixture::cluster("b").bad();
         publish(&source, next);
-        pair.advance(secs(100));
+        pair.advance(secs(1));
         pair.take_events();
         pair.end_delays();
         pair.drive();

@@ -1,7 +1,7 @@
 //! Transitions with discovered virtual hosts (VHDS).
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
-use portolan_engine::StepAsideReason::RequestWaits;
+use portolan_engine::StepAsideReason::TimeLimit;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, TestSource};
 
@@ -98,8 +98,5 @@ fn a_host_that_was_looked_up_waits_two_seconds_for_an_invalid_cluster() {
     ]);
     pair.advance(secs(2));
     assert_eq!(last_hosts(&pair), [vec!["r/two"], vec![], vec![]]);
-    assert_eq!(
-        steps_aside(&pair.take_events()),
-        [(RequestWaits, Some("r/two"))]
-    );
+    assert_eq!(steps_aside(&pair.take_events()), [(TimeLimit, None)]);
 }

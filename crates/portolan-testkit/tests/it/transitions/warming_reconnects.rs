@@ -3,7 +3,6 @@
 
 use portolan_core::well_known::{ENDPOINT, LISTENER};
 use portolan_engine::Event;
-use portolan_engine::StepAsideReason::OtherChange;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, Pair, PlainClient, TestSource};
 
@@ -20,27 +19,6 @@ fn checked(name: &str) -> [Fixture; 2] {
 fn has_settled(events: &[Event]) -> bool {
     let is_settled = |event: &Event| matches!(event, Event::Settled { .. });
     events.iter().any(is_settled)
-}
-
-#[test]
-fn a_cluster_whose_ack_a_neighbour_hides_costs_the_short_wait_after_reconnects() {
-    for kind in EnvoyMux::ALL {
-        for reconnects in 1..=2 {
-            let (source, mut pair) = serving(kind, routed_to("a"));
-            source.put(checked("b").into_iter().chain([fixture::cluster("late")]));
-            for _ in 0..reconnects {
-                pair.advance(secs(2));
-                pair.connect();
-            }
-            pair.advance(secs(3));
-            source.put([fixture::route("r", ["b"])]);
-            pair.advance(secs(2));
-            let routes = pair.client.envoy.routes();
-            assert_eq!(routes["r"], "to=b", "{}", pair.transcript());
-            assert_eq!(steps_aside(&pair.take_events()), [(OtherChange, None)]);
-            expect_no_faults(&pair);
-        }
-    }
 }
 
 #[test]
@@ -70,43 +48,6 @@ fn a_static_cluster_beside_a_warming_one_is_active_after_a_reconnect() {
         pair.advance(secs(1));
         let routes = pair.client.envoy.routes();
         assert_eq!(routes["r"], "to=b", "{}", pair.transcript());
-        expect_no_faults(&pair);
-    }
-}
-
-#[test]
-fn a_cluster_whose_response_was_lost_keeps_its_long_wait() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("a"));
-        source.put([fixture::cluster("late")]);
-        pair.advance(secs(1));
-        pair.set_reading(false);
-        source.put([fixture::static_cluster("b"), fixture::route("r", ["b"])]);
-        pair.drive();
-        pair.connect();
-        pair.set_reading(true);
-        pair.advance(secs(10));
-        let routes = pair.client.envoy.routes();
-        assert_eq!(routes["r"], "to=a", "{}", pair.transcript());
-    }
-}
-
-#[test]
-fn the_only_unanswered_cluster_keeps_its_long_wait_after_a_reconnect() {
-    for kind in EnvoyMux::ALL {
-        let (source, mut pair) = serving(kind, routed_to("a"));
-        source.put([
-            fixture::cluster("b").uses_secret("late"),
-            fixture::endpoints("b", "1"),
-            fixture::route("r", ["b"]),
-        ]);
-        pair.advance(secs(1));
-        pair.connect();
-        pair.advance(secs(10));
-        assert_eq!(pair.client.envoy.routes()["r"], "to=a", "{kind:?}");
-        source.put([fixture::secret("late")]);
-        pair.advance(secs(1));
-        assert_eq!(pair.client.envoy.routes()["r"], "to=b", "{kind:?}");
         expect_no_faults(&pair);
     }
 }
@@ -143,14 +84,14 @@ fn resumed_without_clusters(source: &TestSource, endpoints: &[&str]) -> Pair<Pla
 }
 
 #[test]
-fn a_client_that_requests_no_clusters_settles_at_the_time_limit() {
+fn a_client_that_requests_no_clusters_settles_after_a_minute() {
     // Its bootstrap can have an EDS cluster, also with the name of a published one.
     for endpoints in [&["a"][..], &["own"], &[]] {
         let source = TestSource::new();
         source.put(inline(&["a"], "a"));
         source.put([fixture::endpoints("own", "1")]);
         let mut pair = resumed_without_clusters(&source, endpoints);
-        pair.advance(times().max_update_delay() - secs(1));
+        pair.advance(secs(59));
         assert!(!has_settled(&pair.take_events()), "{endpoints:?}");
         pair.advance(secs(2));
         assert!(has_settled(&pair.take_events()), "{endpoints:?}");

@@ -13,6 +13,8 @@ use crate::protobuf::{extension, field, integer};
 pub(super) struct Message {
     pub(super) bytes: Vec<u8>,
     pub(super) words: String,
+    /// The bytes and the words of each virtual host, from which the server can mix a route configuration.
+    pub(super) hosts: Vec<(Vec<u8>, String)>,
 }
 
 /// The listeners, and all resources that they use.
@@ -21,6 +23,7 @@ pub(super) fn messages(gateway: &Gateway) -> BTreeMap<(TypeUrl, String), Message
         gateway,
         messages: BTreeMap::new(),
         words: String::new(),
+        hosts: Vec::new(),
     };
     if gateway.layout == Layout::Listeners {
         for tenant in &gateway.tenants {
@@ -42,6 +45,8 @@ struct Writer<'a> {
     messages: BTreeMap<(TypeUrl, String), Message>,
     /// The words of the resource that is being written.
     words: String,
+    /// The hosts of the route configuration that is being written.
+    hosts: Vec<(Vec<u8>, String)>,
 }
 
 impl Writer<'_> {
@@ -54,7 +59,18 @@ impl Writer<'_> {
         let words_of_referrer = std::mem::take(&mut self.words);
         let bytes = [field(1, name), fields(self)].concat();
         let words = std::mem::replace(&mut self.words, words_of_referrer);
-        self.messages.insert(key, Message { bytes, words });
+        let mut hosts = Vec::new();
+        if key.0 == ROUTE {
+            hosts = std::mem::take(&mut self.hosts);
+        }
+        self.messages.insert(
+            key,
+            Message {
+                bytes,
+                words,
+                hosts,
+            },
+        );
     }
 
     fn listener(&mut self, name: &str, address: usize, chains: &[Tenant]) {
@@ -164,7 +180,10 @@ impl Writer<'_> {
         self.resource(ROUTE, name, |writer| {
             let mut hosts = Vec::new();
             for tenant in tenants {
-                hosts.extend(field(2, writer.virtual_host(tenant)));
+                let start = writer.words.len();
+                let host = writer.virtual_host(tenant);
+                hosts.extend(field(2, &host));
+                writer.hosts.push((host, writer.words[start..].to_owned()));
             }
             hosts
         });

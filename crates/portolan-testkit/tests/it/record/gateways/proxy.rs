@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use portolan_core::internal::protobuf;
 use portolan_core::well_known::{ENDPOINT, EXTENSION_CONFIG};
 use portolan_core::{Name, Resource, Selection};
 use portolan_engine::{DeltaRequest, Request, Response, Variant};
@@ -12,12 +13,17 @@ use super::encoding::Message;
 use crate::record::digest;
 use crate::transitions::harness::{DRAIN, values};
 
+/// `RouteConfiguration.virtual_hosts`.
+const VIRTUAL_HOSTS: u32 = 2;
+
 /// An Envoy that takes encoded messages, and counts for how long its references lead to nothing that works.
 #[derive(Debug)]
 pub(super) struct Proxy {
     envoy: EnvoyClient,
     /// The words of each published body.
     words: BTreeMap<Vec<u8>, String>,
+    /// The words of each published virtual host.
+    words_of_hosts: BTreeMap<Vec<u8>, String>,
     /// The rest of a request that is sent name by name.
     unsubscribing: VecDeque<DeltaRequest>,
     /// A sum over all references, until `counted_until`. Envoy has not changed since that time.
@@ -32,6 +38,7 @@ impl Proxy {
                 .with_drain_time(DRAIN)
                 .with_named_errors(true),
             words: BTreeMap::new(),
+            words_of_hosts: BTreeMap::new(),
             unsubscribing: VecDeque::new(),
             failed: Duration::ZERO,
             counted_until: Duration::ZERO,
@@ -44,6 +51,19 @@ impl Proxy {
         self.words
             .entry(message.bytes.clone())
             .or_insert_with(words);
+        self.words_of_hosts.extend(message.hosts.iter().cloned());
+    }
+
+    fn words_of(&self, body: &[u8]) -> String {
+        if let Some(words) = self.words.get(body) {
+            return words.clone();
+        }
+        // The server has mixed the hosts of several publications.
+        let mut words = format!("{:x}", digest(body));
+        for host in protobuf::repeated(body, VIRTUAL_HOSTS) {
+            words += &self.words_of_hosts[host];
+        }
+        words
     }
 
     pub(super) fn count_failures(&mut self, now: Duration) {
@@ -86,7 +106,7 @@ impl Client for Proxy {
     fn handle_response(&mut self, now: Duration, response: &Response) {
         self.count_failures(now);
         let in_words = |resource: &Resource| {
-            let words = self.words[&resource.body()[..]].clone();
+            let words = self.words_of(&resource.body());
             let builder = Resource::builder(resource.type_url(), resource.name().clone(), words);
             builder
                 .version(resource.version().clone())

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use portolan_engine::StepAsideReason::{self, BackendLeft, ClusterReplaced, OtherStream};
+use portolan_engine::StepAsideReason::{
+    self, BackendLeft, ClusterReplaced, OtherStream, TimeLimit,
+};
 use portolan_engine::Transitions;
 use portolan_testkit::EnvoyMux;
 
@@ -57,16 +59,20 @@ fn a_move_loses_no_request_while_a_neighbours_backend_changes() {
 
 #[test]
 fn a_replaced_backend_ends_the_wait_if_its_requests_change() {
-    let first = [Spare(Eds), Route(0, 1, Some(Old(0)))];
-    let moved = Route(0, 0, Some(New(Late)));
-    for change in [Route(0, 1, None), Filter(0, Some(Old(2)))] {
+    let first = [
+        Listener(0, Routes(1), false),
+        Spare(Eds),
+        Route(1, 1, Some(Old(0))),
+    ];
+    let moved = Route(1, 0, Some(New(Late)));
+    for change in [Route(1, 1, None), Filter(0, Some(Old(2)))] {
         expect(
             &[ClusterReplaced],
             &first,
             &[(&[moved, change, Reuse(1)], 6)],
         );
     }
-    let guarded = [Filter(0, Some(New(Eds)))];
+    let guarded = [Listener(0, Routes(1), false), Filter(0, Some(New(Eds)))];
     expect(&[ClusterReplaced], &guarded, &[(&[moved, Reuse(1)], 6)]);
 }
 
@@ -82,7 +88,7 @@ fn routes_do_not_wait_after_their_old_backend_was_scaled_to_zero() {
             &first,
             &[(&[moved[0], moved[1], emptied], 30)],
         );
-        expect(&[BackendLeft], &first, &[(&moved, 3), (&[emptied], 30)]);
+        expect(&[BackendLeft], &first, &[(&moved, 1), (&[emptied], 30)]);
         expect(&[BackendLeft], &first, &[(&[Empty(1)], 3), (&moved, 30)]);
     }
 }
@@ -101,9 +107,13 @@ fn a_replaced_backend_ends_a_wait_only_if_its_weight_was_above_zero() {
     let late = Some(New(Late));
     for change in [Route(0, 0, late), Filter(0, late)] {
         for (replaced, reason) in [(Empty(1), BackendLeft), (Reuse(1), ClusterReplaced)] {
-            expect(&[], &with_weight(0), &[(&[change, replaced], 6)]);
-            expect(&[], &with_weight(0), &[(&[change], 3), (&[replaced], 3)]);
-            expect(&[reason], &with_weight(5), &[(&[change, replaced], 6)]);
+            expect(&[], &with_weight(0), &[(&[change, replaced], 1)]);
+            expect(
+                &[],
+                &with_weight(0),
+                &[(&[change], 1), (&[replaced, Repair], 1)],
+            );
+            expect(&[reason], &with_weight(5), &[(&[change, replaced], 1)]);
         }
     }
 }
@@ -113,9 +123,9 @@ fn an_internal_listener_waits_with_its_callers() {
     let first = [Hop(0, 0), Hop(0, 1)];
     let (opened, closed) = (Route(INNER, 1, Some(Old(0))), Route(0, 1, None));
     let late = Some(New(Late));
-    expect(&[], &first, &[(&[opened, closed, Filter(0, late)], 6)]);
-    expect(&[], &first, &[(&[Route(0, 0, late), Route(0, 1, None)], 6)]);
-    expect(&[], &[], &[(&[Hop(0, 1), InnerFilter(late)], 6)]);
+    expect(&[], &first, &[(&[opened, closed, Filter(0, late)], 1)]);
+    expect(&[], &first, &[(&[Route(0, 0, late), Route(0, 1, None)], 1)]);
+    expect(&[], &[], &[(&[Hop(0, 1), InnerFilter(late)], 1)]);
 }
 
 #[test]
@@ -126,5 +136,5 @@ fn a_listener_does_not_wait_while_its_routes_change_on_another_stream() {
         let guard = Filter(0, Some(New(quality)));
         expect(&[OtherStream], &first, &[(&[opened, guard], 30)]);
     }
-    expect(&[], &first, &[(&[Filter(0, Some(New(Late)))], 6)]);
+    expect(&[TimeLimit], &first, &[(&[Filter(0, Some(New(Late)))], 6)]);
 }

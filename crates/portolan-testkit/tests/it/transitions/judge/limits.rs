@@ -45,7 +45,7 @@ fn a_delay_skips_the_last_version_before_a_nack() {
     );
 }
 
-/// Envoy requests no clusters on a new stream while one is warming, so the old cluster stays. An urgent listener that refers to
+/// Envoy requests no clusters on a new stream while one is warming, so the old cluster stays. A new listener that refers to
 /// it cannot wait, and reaches a backend that the publication does not have.
 #[test]
 fn a_removal_cannot_be_finished_while_a_reconnected_envoy_warms_a_cluster() {
@@ -56,7 +56,11 @@ fn a_removal_cannot_be_finished_while_a_reconnected_envoy_warms_a_cluster() {
         &[
             (Connected, &[Route(0, 0, Some(New(Late)))], 3_000),
             (Reconnect, &[], 300),
-            (Urgent, &[Drop(1), Listener(1, Tcp(Old(1)), false)], 10_000),
+            (
+                Connected,
+                &[Drop(1), Listener(1, Tcp(Old(1)), false)],
+                10_000,
+            ),
         ],
     );
 }

@@ -253,28 +253,6 @@ fn a_late_nack_of_a_replaced_listener_does_not_hold_another_one() {
 }
 
 #[test]
-fn a_new_reference_does_not_reach_a_removed_cluster_before_envoy_requests_clusters() {
-    for how in [Reconnect, Restart] {
-        check(
-            &[],
-            &[
-                (Connected, &[Route(0, 0, Some(New(Late)))], 3_000),
-                (how, &[Drop(1), Listener(1, Tcp(Old(1)), false)], 10_000),
-            ],
-        );
-    }
-    check(
-        &[],
-        &[
-            (Connected, &[Route(0, 0, Some(New(Late)))], 3_000),
-            (Connected, &[Drop(1)], 3_000),
-            (Reconnect, &[Listener(1, Routes(1), true)], 25),
-            (Connected, &[], 10_000),
-        ],
-    );
-}
-
-#[test]
 fn a_unit_whose_cluster_was_still_warming_does_not_wait_after_a_reconnect() {
     let filtered = [Listener(1, Routes(2), false), Filter(0, Some(New(Eds)))];
     let unfiltered = [

@@ -10,7 +10,7 @@ use super::config::Front::Routes;
 use super::config::Pick::{New, Old};
 use super::config::Quality::{Eds, Invalid, Late, Static};
 use super::history::How::{
-    self, Connected, DeadStream, NewProxy, OtherReplica, Reconnect, Restart, SharedId,
+    self, Connected, DeadStream, NewProxy, OtherReplica, Reconnect, Restart,
 };
 use super::history::{Clusters, History, Run, Step};
 use super::verdict::judge;
@@ -70,7 +70,8 @@ fn a_new_listener_does_not_wait_for_a_nacked_cluster_without_a_limit() {
 fn a_dead_stream_does_not_take_the_protection_from_a_later_move() {
     expect_no_loss_in_the_last_step(&[
         (DeadStream, &[Route(0, 0, Some(New(Eds)))], 30_000),
-        (Reconnect, &[Route(0, 0, Some(New(Late)))], 10_000),
+        (Reconnect, &[], 3_000),
+        (Connected, &[Route(0, 0, Some(New(Late)))], 10_000),
     ]);
 }
 
@@ -82,7 +83,8 @@ fn a_client_that_returns_to_a_replica_gets_a_protected_move() {
             (Connected, keeps_cluster, 1_000),
             (Connected, &[Route(0, 0, Some(New(Late)))], 300),
             (OtherReplica, &[Repair], 30_000),
-            (OtherReplica, &[Route(0, 0, Some(New(Late)))], 10_000),
+            (OtherReplica, &[], 3_000),
+            (Connected, &[Route(0, 0, Some(New(Late)))], 10_000),
         ]);
     }
 }
@@ -105,15 +107,6 @@ fn a_client_that_returns_to_a_replica_gets_no_deleted_cluster() {
         let changes = moments.any(|moment| moment.since >= start);
         assert!(!changes, "{:?}\n{}", history.kind, run.pair.transcript());
     }
-}
-
-#[test]
-fn the_stream_of_another_proxy_with_the_same_id_does_not_decide_a_move() {
-    // The other proxy has started beside the NACKed cluster, and has never had the first cluster.
-    expect_no_loss_in_the_last_step(&[
-        (Connected, &[Route(0, 0, Some(New(Invalid)))], 3_000),
-        (SharedId, &[], 10_000),
-    ]);
 }
 
 #[test]

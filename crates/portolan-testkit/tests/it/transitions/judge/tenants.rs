@@ -83,7 +83,9 @@ fn expect(steps: &[(How, &[Edit], u64)], outcomes: [&str; PATHS], steps_aside: &
             steps: steps.iter().map(step).collect(),
         };
         judge(&history).unwrap_or_else(|finding| panic!("{kind:?}: {finding}"));
-        let run = Run::play(&history, Transitions::Safe(times()));
+        let mut run = Run::play(&history, Transitions::Safe(times()));
+        // A restarted server also reports that it does not know the clusters of a SotW client.
+        run.steps_aside.dedup();
         let transcript = run.pair.transcript();
         assert_eq!(
             [0, 1].map(|probe| changes_of(&run, probe)),

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
-use portolan_engine::Transitions;
+use portolan_engine::{Transitions, Variant};
+use portolan_testkit::Client;
 
 use super::history::{History, How, Run};
 use super::lateness::{Lateness, Scene};
@@ -17,6 +18,10 @@ const TRIPS: u32 = 12;
 
 /// How long a change of clusters can wait for a client that withholds its ACK, with any kind of transitions.
 const PACING: Duration = secs(5);
+
+/// A server that does not know the clusters of a SotW client sends nothing for this long. A health check then ends that much later,
+/// and so do the failures that ordered transitions have too.
+const PAUSE: Duration = secs(1);
 
 /// Plays the history with both kinds of transitions. Returns the first finding.
 pub(super) fn judge(history: &History) -> Result<(), String> {
@@ -186,20 +191,31 @@ impl<'a> Court<'a> {
                         has_run[probe].insert(at);
                     }
                 }
-                let mut allowed = has_run[probe].range(oldest..).chain([&newest]);
+                let mut candidates = has_run[probe].range(oldest..).chain([&newest]);
                 if self.is_as_ordered(&period, probe)
-                    || allowed.any(|at| self.follows(&period, *at, probe))
+                    || candidates.any(|at| self.follows(&period, *at, probe))
                 {
                     invented[probe] = Duration::ZERO;
                     continue;
                 }
                 invented[probe] += period.to - period.from;
-                if invented[probe] > self.round_trips {
+                let mut allowed = self.round_trips;
+                if period.safe.outcomes[probe].is_failure() && self.may_have_paused(&period) {
+                    allowed += PAUSE;
+                }
+                if invented[probe] > allowed {
                     return Err(period.finding("invented", probe));
                 }
             }
         }
         Ok(())
+    }
+
+    /// Whether the server may have [paused](PAUSE) a stream.
+    fn may_have_paused(&self, period: &Period<'_>) -> bool {
+        let mut so_far = self.safe.published[..=period.newest].iter();
+        self.safe.pair.client.variant() == Variant::Sotw
+            && so_far.any(|published| published.is_on_new_stream)
     }
 
     /// Each change arrives in time, and an event shows each delay.
