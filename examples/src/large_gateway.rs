@@ -23,9 +23,6 @@ const SERVICE: Part = Part::new("service", service);
 
 const ROUTES: &str = "routes";
 
-/// A starting Envoy serves after the first response with hosts, so this response must have all of them.
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
-
 /// Starts a control plane whose proxies listen on `listen`.
 pub fn start(listen: SocketAddr, store: &Path) -> Result<ControlPlane<Tables, String>, BoxError> {
     let translator = Tracked::new(move |_group: &String, model, out| {
@@ -40,7 +37,6 @@ pub fn start(listen: SocketAddr, store: &Path) -> Result<ControlPlane<Tables, St
     Ok(ControlPlane::builder(NodeCluster::default(), translator)
         .with_all_checks(RegexLimit::RAISED)
         .with_steering(Steering::builder().with_disk(DiskStore::open(store)?))
-        .with_server(|server| server.with_max_response_size(MAX_RESPONSE_BYTES))
         .start())
 }
 

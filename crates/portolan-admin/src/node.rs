@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use axum::extract::{Path, State as Shared};
 use axum::response::{IntoResponse, Response};
-use portolan_core::{Locality, ResourceTypes};
+use portolan_core::well_known::ROUTE;
+use portolan_core::{Locality, ResourceTypes, WaitingHost};
 use portolan_server::{
     DelayedRemoval, DelayedUpdate, EndedStream, HoldingState, Holdings, Method, NodeStatus,
     RemovalDelay, ResponseStatus, StreamInspection, StreamStatus, TypeStatus, XdsServer,
@@ -140,7 +141,7 @@ impl Stream {
         let of_type = |ty: &TypeStatus| {
             let mut of_types = holdings.iter();
             let held = of_types.find(|held| held.type_url == *ty.type_url());
-            Type::of(ty, held, NodeVerdict::of_type(stream, ty, types))
+            Type::of(stream, ty, held, NodeVerdict::of_type(stream, ty, types))
         };
         Self {
             number: info.id(),
@@ -173,7 +174,12 @@ struct Type {
 }
 
 impl Type {
-    fn of(ty: &TypeStatus, holdings: Option<&Holdings>, verdict: NodeVerdict) -> Self {
+    fn of(
+        stream: &StreamStatus,
+        ty: &TypeStatus,
+        holdings: Option<&Holdings>,
+        verdict: NodeVerdict,
+    ) -> Self {
         let sent = ty.sent().map(ResponseStatus::version);
         let latest = holdings.and_then(|held| held.latest_version.as_ref());
         let held = holdings.map(|held| {
@@ -197,7 +203,7 @@ impl Type {
             subscribed_names: ty.names(),
             wildcard: ty.is_wildcard(),
             nack: ty.rejection().map(|nack| Nack::of(nack, holdings)),
-            delays: Delay::of(ty),
+            delays: Delay::of(stream, ty),
         }
     }
 }
@@ -238,6 +244,16 @@ struct Delay {
     /// When a removal is due, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     until: Option<String>,
+    /// The first virtual hosts that wait, if the rest of this route configuration is sent.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hosts: Vec<Host>,
+}
+
+/// A virtual host that keeps its old version.
+#[derive(Serialize)]
+struct Host {
+    name: String,
+    cluster: String,
 }
 
 /// The resources that are delayed together.
@@ -251,14 +267,27 @@ struct Unit {
 }
 
 impl Delay {
-    fn of(ty: &TypeStatus) -> Vec<Self> {
+    fn of(stream: &StreamStatus, ty: &TypeStatus) -> Vec<Self> {
+        let mut waiting: &[WaitingHost] = &[];
+        if *ty.type_url() == ROUTE {
+            (waiting, _) = stream.waiting_hosts();
+        }
         let updates = ty.transition().delayed_updates().iter();
+        let updates = updates.map(|delayed| Self::of_update(delayed, waiting));
         let removals = ty.transition().delayed_removals().iter();
-        let removals = removals.map(Self::of_removal);
-        updates.map(Self::of_update).chain(removals).collect()
+        updates.chain(removals.map(Self::of_removal)).collect()
     }
 
-    fn of_update(delayed: &DelayedUpdate) -> Self {
+    fn of_update(delayed: &DelayedUpdate, waiting: &[WaitingHost]) -> Self {
+        let mut hosts = Vec::new();
+        for host in waiting {
+            if host.route_configuration == *delayed.name() {
+                hosts.push(Host {
+                    name: host.name.to_string(),
+                    cluster: host.cluster.to_string(),
+                });
+            }
+        }
         Self {
             name: delayed.name().to_string(),
             kind: "update",
@@ -271,6 +300,7 @@ impl Delay {
             }),
             since: delayed.since(),
             until: None,
+            hosts,
         }
     }
 
@@ -290,6 +320,7 @@ impl Delay {
             unit: None,
             until: delayed.until().map(crate::time::text),
             since: delayed.since(),
+            hosts: Vec::new(),
         }
     }
 }

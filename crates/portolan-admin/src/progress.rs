@@ -228,7 +228,7 @@ impl ProgressJson {
         types: &ResourceTypes,
         steering: Option<&Steering>,
     ) {
-        let mut verdicts = Vec::new();
+        let mut verdicts = Vec::from_iter(NodeVerdict::of_lost_stream(node, types));
         let mut is_resent = false;
         for (stream, ty) in node.types() {
             // A rollback restores the traffic although the replaced listener keeps its invalid secret for the drain time.

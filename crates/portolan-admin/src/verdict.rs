@@ -6,6 +6,7 @@
 
 use std::time::SystemTime;
 
+use portolan_core::internal::StreamKind;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan_core::{Name, ResourceTypes, TypeUrl};
 use portolan_server::{EndedStream, NodeStatus, StreamStatus, TypeStatus};
@@ -19,6 +20,9 @@ const UNPUBLISHED: &str = "gets no response until its group has a configuration 
 /// Envoy watches the files of a secret that it has NACKed, and does not report that it has loaded them. `page/nack_text.js` recognizes
 /// the start of this text.
 const SECRET_FILES: &str = "; the secret names files, which Envoy 1.37 or newer loads by itself when they arrive, so check its /certs";
+
+/// The most waiting virtual hosts that a reason names.
+const MAX_NAMED_HOSTS: usize = 3;
 
 /// Envoy's error if the directory of such a file is missing. It then never loads the file.
 const NO_WATCH: &str = "unable to add filesystem watch";
@@ -90,7 +94,23 @@ impl NodeVerdict {
         for stream in others {
             worst = worst.worse(Self::of_stream(stream, types));
         }
+        if let Some(lost) = Self::of_lost_stream(node, types) {
+            worst = worst.worse(lost);
+        }
         worst
+    }
+
+    /// Without ADS, the open streams of a node can have ACKed everything while another type has yet to reconnect.
+    pub(crate) fn of_lost_stream(node: &NodeStatus, types: &ResourceTypes) -> Option<Self> {
+        let (kind, since) = node.lost_stream()?;
+        let service = match kind {
+            StreamKind::Aggregated => "ADS".to_owned(),
+            StreamKind::Single(url) => types.get(url.as_str()).short_name().to_owned(),
+        };
+        Some(Self::behind(
+            *since,
+            format!("has not reconnected its {service} stream"),
+        ))
     }
 
     fn of_stream(stream: &StreamStatus, types: &ResourceTypes) -> Self {
@@ -105,7 +125,7 @@ impl NodeVerdict {
         let delayed = stream
             .types()
             .iter()
-            .find_map(|ty| Self::of_delay(ty, types));
+            .find_map(|ty| Self::of_delay(stream, ty, types));
         if let Some(delayed) = delayed
             && let Some(delay) = delayed.reason
             && let Some(reason) = &mut worst.reason
@@ -176,14 +196,12 @@ impl NodeVerdict {
         if let Some(missing) = Self::of_missing_secrets(stream, ty) {
             return missing;
         }
-        if let Some(sent) = ty.sent()
-            && ty.is_pending()
-        {
+        if let Some(since) = ty.pending_since() {
             // Without the version, nodes that wait for the same update have the same reason.
             let reason = format!("waits for the ACK of {}", short_name(ty, types));
-            return Self::behind(sent.at(), reason);
+            return Self::behind(since, reason);
         }
-        if let Some(delayed) = Self::of_delay(ty, types) {
+        if let Some(delayed) = Self::of_delay(stream, ty, types) {
             return delayed;
         }
         match ty.accepted() {
@@ -211,6 +229,31 @@ impl NodeVerdict {
         Some(Self::waiting_for_source(since, ty, "SDS", &details))
     }
 
+    /// gRPC ACKs each response while it lacks a cluster or assignment, but applies none.
+    fn of_missing_resource(
+        stream: &StreamStatus,
+        ty: &TypeStatus,
+        types: &ResourceTypes,
+    ) -> Option<Self> {
+        let missing = stream.missing_resource()?;
+        if missing.type_url != *ty.type_url() {
+            return None;
+        }
+        let (user_type, user) = &missing.needed_by;
+        let details = format!(
+            " {}, which is not published, but the {} {user} needs it",
+            missing.name,
+            type_name(user_type)
+        );
+        let since = stream.unsettled_since()?;
+        Some(Self::waiting_for_source(
+            since,
+            ty,
+            &short_name(ty, types),
+            &details,
+        ))
+    }
+
     /// Each type can have its own source, and one without a publication answers nothing. A stream stays settled if it requests such a
     /// type later. Then only a wildcard and secrets count: in SotW, the request for another name that does not exist has no answer.
     fn of_unanswered(
@@ -219,6 +262,9 @@ impl NodeVerdict {
         types: &ResourceTypes,
     ) -> Option<Self> {
         if let Some(verdict) = Self::of_pending(stream, ty, types) {
+            return Some(verdict);
+        }
+        if let Some(verdict) = Self::of_missing_resource(stream, ty, types) {
             return Some(verdict);
         }
         let is_needed = stream.unsettled_since().is_some() || *ty.type_url() == SECRET;
@@ -260,14 +306,20 @@ impl NodeVerdict {
     }
 
     /// The first delayed update of a type.
-    fn of_delay(ty: &TypeStatus, types: &ResourceTypes) -> Option<Self> {
+    fn of_delay(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Option<Self> {
         let delayed = ty.transition().delayed_updates().first()?;
         let resource = delayed.name();
-        let awaits = delayed.awaits();
         let name = short_name(ty, types);
-        let mut reason = format!("{name} {resource} waits for the cluster {awaits}");
+        let mut reason = format!(
+            "{name} {resource} waits for the cluster {}",
+            delayed.awaits()
+        );
         let is_own_unit = delayed.unit_type() == ty.type_url() && delayed.unit() == resource;
-        if !is_own_unit {
+        if *ty.type_url() == ROUTE
+            && let Some(hosts) = waiting_hosts(stream)
+        {
+            reason = hosts;
+        } else if !is_own_unit {
             reason += &format!(", in the unit {}", delayed.unit());
         }
         // The time that remains is in the view of the node, so that equal reasons stay equal.
@@ -276,6 +328,26 @@ impl NodeVerdict {
         }
         Some(Self::behind(delayed.since(), reason))
     }
+}
+
+/// Names the first waiting virtual hosts with their clusters. The other hosts of their route configurations do not wait.
+fn waiting_hosts(stream: &StreamStatus) -> Option<String> {
+    let (hosts, len) = stream.waiting_hosts();
+    let mut named = Vec::new();
+    for host in hosts.iter().take(MAX_NAMED_HOSTS) {
+        named.push(format!(
+            "virtual host {} of RDS {} waits for the cluster {}",
+            host.name, host.route_configuration, host.cluster
+        ));
+    }
+    if named.is_empty() {
+        return None;
+    }
+    let mut text = named.join(", ");
+    if len > named.len() {
+        text += &format!(", and {} more", len - named.len());
+    }
+    Some(text)
 }
 
 fn short_name(ty: &TypeStatus, types: &ResourceTypes) -> String {

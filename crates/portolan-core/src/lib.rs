@@ -68,7 +68,7 @@ pub use delivery::Standing;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use delivery_record::RejectedResource;
 #[doc(hidden)]
-pub use delivery_record::{Blame, DeliveryRecord, MissingSecret};
+pub use delivery_record::{Blame, DeliveryRecord, MissingResource, MissingSecret, WaitingHost};
 pub use error::ResourceError;
 pub use group_observer::GroupObserver;
 #[doc(hidden)]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::internal::StreamKind;
+
 /// The address and the TLS identity of a client.
 ///
 /// The transport verifies the peer, whereas a [`Node`](crate::Node) is only the client's claim. So if groups have secrets, let the
@@ -20,12 +22,13 @@ use bytes::Bytes;
 ///     tenant.map(str::to_owned).ok_or_else(|| StreamError::denied("unknown certificate"))
 /// });
 /// ```
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Eq)]
 pub struct Peer {
     address: Option<SocketAddr>,
     certificates: Arc<[Bytes]>,
     identity: Option<Arc<str>>,
     extensions: Vec<Extension>,
+    stream_kind: Option<StreamKind>,
 }
 
 impl Peer {
@@ -103,6 +106,31 @@ impl Peer {
     #[must_use]
     pub fn identity(&self) -> Option<&str> {
         self.identity.as_deref()
+    }
+
+    /// Sets the kind of the client's stream. It travels with the peer, because each source that wraps another passes the peer on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stream_kind(mut self, kind: StreamKind) -> Self {
+        self.stream_kind = Some(kind);
+        self
+    }
+
+    /// The kind of the client's stream. `None` for a call that ends with its response.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stream_kind(&self) -> Option<&StreamKind> {
+        self.stream_kind.as_ref()
+    }
+}
+
+/// The streams of one client have equal peers, whatever their services.
+impl PartialEq for Peer {
+    fn eq(&self, other: &Self) -> bool {
+        self.address == other.address
+            && self.certificates == other.certificates
+            && self.identity == other.identity
+            && self.extensions == other.extensions
     }
 }
 

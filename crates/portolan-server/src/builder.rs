@@ -285,8 +285,11 @@ impl XdsServerBuilder {
         self
     }
 
-    /// Limits the size of a response in bytes. Default: 4 MiB, the limit of gRPC clients. The server splits larger
-    /// responses if the type allows it. Short for [`SessionConfig::with_max_response`].
+    /// Limits the size of a response in bytes, for all clients. Default: no limit for Envoy's own gRPC client, and 4 MiB for others.
+    /// The server splits larger responses if the type allows it. Short for [`SessionConfig::with_max_response`].
+    ///
+    /// gRPC clients and an Envoy with `google_grpc` accept at most 4 MiB, so a higher limit can stop their updates. The server recognizes
+    /// Envoy's own client, `envoy_grpc`, because it sends no `user-agent` header.
     pub fn with_max_response_size(self, bytes: usize) -> Self {
         self.with_session(|session| session.with_max_response(bytes))
     }

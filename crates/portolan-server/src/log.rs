@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan_core::internal::{GRPC_SERVER_PREFIX, lock};
-use portolan_core::well_known::LISTENER;
+use portolan_core::well_known::{LISTENER, RUNTIME};
 use portolan_core::{LogLimit, Name, Peer, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd};
 use tokio::time::Instant;
@@ -194,6 +194,8 @@ impl ClientLog {
             "a gRPC server accepts no calls without its listener; publish one with exactly this name in the server's group, also before the server is ready; this is harmless for a server that shuts down"
         } else if *type_url == LISTENER {
             "the target of a gRPC client must be the exact name of a listener of its group, including any port"
+        } else if *type_url == RUNTIME {
+            "Envoy uses an empty runtime layer instead; publish the layer for the group, or correct its name in the bootstrap"
         } else {
             "publish these resources for the group, or correct the names in the resource or bootstrap that refers to them; deleted resources of a draining listener are harmless"
         };
@@ -210,7 +212,7 @@ impl ClientLog {
         }
         let (node, peer) = node_and_peer(stream);
         let type_url = type_url.as_str();
-        let remedy = "unless a relay limits the size of messages, raise with_max_response_size, or --max-response-size for `portolan serve`, above the total size of this type";
+        let remedy = "connect Envoy through envoy_grpc without a gRPC relay, and do not set with_max_response_size, or --max-response-size for `portolan serve`; raise that limit only if all clients accept more";
         tracing::warn!(
             node,
             peer,

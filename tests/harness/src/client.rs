@@ -85,6 +85,16 @@ impl<Q: Request> Stream<Q> {
         node: Node,
         types: &[TypeUrl],
     ) -> Result<Self, Status> {
+        Self::open_at(transport, Q::PATH, node, types).await
+    }
+
+    /// Like [`open_as`](Self::open_as), with the method of any discovery service.
+    pub async fn open_at(
+        transport: impl Transport,
+        path: &'static str,
+        node: Node,
+        types: &[TypeUrl],
+    ) -> Result<Self, Status> {
         let (requests, outbound) = unbounded_channel();
         for type_url in types {
             let _ = requests.send(Q::subscription(&node, type_url, Vec::new()));
@@ -98,7 +108,7 @@ impl<Q: Request> Stream<Q> {
             local_addr: Some(([127, 0, 0, 1], 0).into()),
             remote_addr: None,
         });
-        let path = PathAndQuery::from_static(Q::PATH);
+        let path = PathAndQuery::from_static(path);
         let codec = ProstCodec::<Q, Q::Response>::default();
         let responses = grpc.streaming(outbound, path, codec).await?.into_inner();
         Ok(Self {

@@ -146,6 +146,9 @@ fn late_types(node: &NodeStatus, types: &ResourceTypes) -> Vec<Cow<'static, str>
 }
 
 fn publication(node: &NodeStatus) -> Option<u64> {
+    if node.lost_stream().is_some() {
+        return None;
+    }
     let acked = |stream: &StreamStatus| {
         let answer = stream.group_answer().filter(|last| !last.is_rejecting());
         answer.map(|last| last.generation().get())

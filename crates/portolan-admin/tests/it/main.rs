@@ -24,5 +24,6 @@ mod replaced;
 mod replicas;
 mod secrets;
 mod shared_history;
+mod silence;
 mod transitions;
 mod unmatched_names;

@@ -181,7 +181,7 @@ async fn a_starting_envoy_is_behind_until_its_request_for_listeners_is_overdue()
     assert_eq!(node["reason"], "has not requested listeners", "{node}");
     assert_eq!(bed.json("/api/v1/progress").await["acked"], 0);
 
-    sleep(Duration::from_secs(4)).await;
+    sleep(Duration::from_secs(59)).await;
     assert_eq!(bed.json("/api/v1/nodes/n").await["state"], "latest");
     assert_eq!(bed.json("/api/v1/progress").await["acked"], 1);
 }

@@ -252,7 +252,7 @@ async fn drains_ended_waits_and_explanations_have_the_released_names() {
 }
 
 /// The lines with the prefix `unmatched:` have the names of a node whose subscriptions do not fit its resources.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_and_unrequested_names_have_the_released_names() {
     let node = crate::unmatched_names::status("gRPC Go", &[(LISTENER, &["greeter:50051"])]).await;
     let mut names = Names::default();

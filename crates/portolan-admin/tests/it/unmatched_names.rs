@@ -1,10 +1,13 @@
 //! The names that a node requests in vain, and the resources that it does not request.
 
+use std::time::Duration;
+
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Resource, TypeUrl};
 use portolan_harness::Delta;
 use portolan_resources::build;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use crate::bed::Bed;
 
@@ -33,11 +36,13 @@ pub(crate) async fn status(user_agent: &str, subscriptions: &[(TypeUrl, &[&str])
         stream.accept().await.unwrap();
         streams.push(stream);
     }
+    // An Envoy has a minute for its first request of each type.
+    sleep(Duration::from_secs(61)).await;
     let is_latest = |node: &Value| node["state"] == "latest";
     bed.json_when("/api/v1/nodes/n", is_latest).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_envoy_without_lds_config_or_cds_config_shows_the_unrequested_resources() {
     for (requested, names, setting) in [
         (CLUSTER, json!(["greeter", "shop"]), "lds_config"),
@@ -52,7 +57,7 @@ async fn an_envoy_without_lds_config_or_cds_config_shows_the_unrequested_resourc
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_wrong_target_of_grpc_is_shown_beside_the_other_listeners() {
     let node = status("gRPC Go", &[(LISTENER, &["greeter:50051", "shop"])]).await;
     assert_eq!(node["missing"][0]["names"], json!(["greeter:50051"]));
@@ -60,7 +65,7 @@ async fn a_wrong_target_of_grpc_is_shown_beside_the_other_listeners() {
     assert!(node["unrequested"][1].is_null(), "{node}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_missing_listener_of_a_grpc_server_has_a_hint_for_servers() {
     let name = "grpc/server?xds.resource.listening_address=[::]:80";
     let node = status("gRPC Go", &[(LISTENER, &[name])]).await;
@@ -68,7 +73,7 @@ async fn the_missing_listener_of_a_grpc_server_has_a_hint_for_servers() {
     assert!(hint.starts_with("A gRPC server accepts no calls"), "{hint}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn healthy_nodes_have_no_unmatched_names() {
     let envoy = status("envoy", &[(CLUSTER, &["*", "unknown"]), (LISTENER, &[])]).await;
     let grpc = status("gRPC Go", &[(LISTENER, &["greeter"])]).await;
@@ -78,7 +83,7 @@ async fn healthy_nodes_have_no_unmatched_names() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_status_lists_few_of_many_missing_names() {
     let names = Vec::from_iter((0..100).map(|number| format!("{number:-<900}")));
     let names = Vec::from_iter(names.iter().map(String::as_str));

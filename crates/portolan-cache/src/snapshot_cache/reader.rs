@@ -44,7 +44,7 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
             self.check_new_group(&key)?;
         }
         let (group, place) = self.store.join(&key, node, peer, waker);
-        let view = GroupView::new(Arc::clone(&self.store), group, place);
+        let view = GroupView::new(Arc::clone(&self.store), group, place, peer.stream_kind());
         Ok((key, Box::new(view)))
     }
 

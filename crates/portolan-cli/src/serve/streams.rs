@@ -10,8 +10,8 @@ use super::size;
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct StreamArgs {
-    /// Split responses above this size, in bytes, KiB or MiB [default: no limit for Envoy's own gRPC client, and 4MiB for other
-    /// clients].
+    /// Split responses to all clients above this size, in bytes, KiB or MiB. gRPC clients and an Envoy with `google_grpc` accept
+    /// at most 4 MiB [default: no limit for Envoy's own gRPC client, and 4MiB for other clients].
     #[arg(long, value_name = "SIZE", value_parser = size::bytes)]
     max_response_size: Option<usize>,
     /// Refuse further streams with `RESOURCE_EXHAUSTED`. A proxy with ADS has one stream, and briefly two when it reconnects

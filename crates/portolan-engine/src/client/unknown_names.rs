@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::well_known::{
-    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET, VIRTUAL_HOST,
+    CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, RUNTIME, SECRET, VIRTUAL_HOST,
 };
 use portolan_core::{Name, References, ResourceSet, Snapshot, TypeUrl};
 
@@ -18,7 +18,7 @@ use crate::ClientFeatures;
 /// A few examples are enough, and a client can invent any number of names.
 const MAX_NAMES: usize = 10;
 
-/// A client cannot work without these resources. A runtime layer is optional, and the user's own types may be.
+/// A client cannot work without these resources. The user's own types may be optional.
 static REQUIRED_TYPES: [TypeUrl; 6] =
     [CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET];
 
@@ -46,10 +46,10 @@ impl UnknownNames {
         now: Duration,
     ) {
         let replies = &state.replies;
-        if replies.is_empty()
-            || state.is_on_request(features)
-            || !REQUIRED_TYPES.contains(state.url())
-        {
+        // Envoy starts without a missing layer, so only the log shows a misspelt name.
+        let is_layer_of_envoy = *state.url() == RUNTIME && features.keeps_absent_layers();
+        let is_reported = is_layer_of_envoy || REQUIRED_TYPES.contains(state.url());
+        if replies.is_empty() || state.is_on_request(features) || !is_reported {
             return;
         }
         let candidates = if replies.is_initial() {

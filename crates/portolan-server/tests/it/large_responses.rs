@@ -6,7 +6,9 @@ use std::time::Duration;
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_server::XdsServer;
-use portolan_types::envoy::service::discovery::v3::DeltaDiscoveryRequest;
+use portolan_types::envoy::service::discovery::v3::{
+    DeltaDiscoveryRequest, DeltaDiscoveryResponse,
+};
 use tokio::time::sleep;
 
 use crate::client::{Client, DELTA, SOTW, clusters, delta_clusters};
@@ -67,6 +69,31 @@ async fn a_split_that_cannot_make_an_envoy_ready_early_causes_no_warning() {
     let small = XdsServer::builder(Arc::new(TestSource::with_clusters(&[("a", b"1")]))).build();
     read_all(&small, &first_request("envoy", &CLUSTER)).await;
     warnings.assert_none();
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_own_grpc_client_of_envoy_has_no_default_limit() {
+    let body = vec![0; 3 << 20];
+    let source = TestSource::with_clusters(&[("a", &body), ("b", &body)]);
+    let xds = XdsServer::builder(Arc::new(source)).build();
+    for (user_agent, header, in_first_part) in [
+        ("envoy", None, 2),
+        ("envoy", Some("grpc-c++/1.70.0"), 1),
+        ("other", None, 1),
+    ] {
+        let mut client = Client::open_with(&xds, DELTA, |request| match header {
+            Some(value) => request.header("user-agent", value),
+            None => request,
+        })
+        .await;
+        client.send(&first_request(user_agent, &CLUSTER));
+        let response: DeltaDiscoveryResponse = client.message().await;
+        assert_eq!(
+            response.resources.len(),
+            in_first_part,
+            "{user_agent} {header:?}"
+        );
+    }
 }
 
 /// How a SotW client ends its stream after the first response.

@@ -281,6 +281,22 @@ async fn optional_resources_aliases_and_resources_on_request_cause_no_warning() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_runtime_layer_of_envoy_that_was_never_published_causes_a_warning() {
+    let warnings = Warnings::record();
+    let source = source_with(&RUNTIME, "deleted");
+    let mut client = Client::open(&server(&source), SOTW).await;
+    client.send(&DiscoveryRequest {
+        resource_names: vec!["deleted".into(), "misspelt".into()],
+        ..sotw_request(RUNTIME.as_str(), &[], &LastResponses::new())
+    });
+    client.discard_for(SECOND).await;
+    source.publish_of(&RUNTIME, &[]);
+    client.discard_for(LONG).await;
+    let line = warnings.one_with(r#"names=["misspelt"]"#);
+    assert!(line.contains("empty runtime layer"), "{line}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn ten_thousand_wrong_names_cause_one_short_line() {
     let warnings = Warnings::record();
     let mut request = subscription(&ROUTE, &[&"\nforged".repeat(100)]);

@@ -213,7 +213,11 @@ impl GroupRollout {
                 Some(change) => change.update_subscribed(stream, common),
                 None => stream.subscribed_changes = None,
             }
-            add_stream(stream, group, rollout, plan, tally);
+        }
+        let now = state.settings.clock.elapsed();
+        for stream in state.streams.steered() {
+            let outcome = state.streams.outcome(stream, rollout.to, now);
+            add_stream(stream, outcome, group, rollout, plan, tally);
         }
     }
 
@@ -276,6 +280,7 @@ fn may_decide(state: &GroupState, change: &RolloutChange) -> bool {
 
 fn add_stream(
     stream: &Stream,
+    outcome: Outcome,
     group: &str,
     rollout: &Rollout,
     plan: &RolloutPlan,
@@ -303,7 +308,6 @@ fn add_stream(
         tally.add_other(&subscriber, node.rank);
         return;
     }
-    let outcome = stream.outcome(rollout.to);
     if outcome == Outcome::Waiting {
         presence.soaks_since = None;
     }
@@ -324,12 +328,13 @@ pub(crate) fn add_successors(state: &GroupState, step: usize, tally: &mut Tally)
     };
     // Any node can succeed a canary that a share has selected. The successor of a labelled canary needs the label.
     let has_share = plan.through(step).iter().any(|step| step.share().is_some());
+    let now = state.settings.clock.elapsed();
     for stream in state.streams.steered() {
         let has_label = stream.chosen_in.is_some_and(|first| first <= step);
         if !has_share && !has_label {
             continue;
         }
-        let has_acked = stream.outcome(model) == Outcome::Acked;
+        let has_acked = state.streams.outcome(stream, model, now) == Outcome::Acked;
         let presence = Presence {
             is_canary: true,
             // The node counts as one that arrived after the step began.

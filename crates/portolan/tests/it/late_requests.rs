@@ -24,11 +24,15 @@ const ALL_REPORTS: [&str; 4] = ["wait", "status", "part_status", "history"];
 const SITE: Table<Vec<&str>> = Table::new("site");
 const BACKEND: Part = Part::new("backend", backend);
 
+const WITHOUT_ASSIGNMENT: &str = "unassigned";
+
 type Plane = ControlPlane<Tables, String>;
 
 fn backend(name: &str, _: &Reader, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
-    out.add(&build::eds_cluster(name))?
-        .add(&build::assignment(name, [address()]))?;
+    out.add(&build::eds_cluster(name))?;
+    if name != WITHOUT_ASSIGNMENT {
+        out.add(&build::assignment(name, [address()]))?;
+    }
     Ok(())
 }
 
@@ -202,6 +206,41 @@ async fn grpc_has_acked_a_new_cluster_only_after_its_endpoints() {
         assert_eq!(acked_by(&plane).await, [""; 0], "before {url}");
         client.subscribe(&url, &["a", "b"]);
     }
+    answer_all(&mut client, None).await;
+    assert_eq!(acked_by(&plane).await, ALL_REPORTS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn grpc_has_acked_nothing_while_it_lacks_an_assignment() {
+    // The default checks only warn of a missing assignment in the first snapshot.
+    let clusters = ["a", "b", WITHOUT_ASSIGNMENT];
+    let plane = start(None, &clusters).await;
+    let mut client = grpc_client(&plane, None).await;
+    for url in [CLUSTER, ENDPOINT] {
+        client.subscribe(&url, &clusters);
+        answer_all(&mut client, None).await;
+    }
+    publish(&plane, &["b", "a", WITHOUT_ASSIGNMENT]).await;
+    answer_all(&mut client, None).await;
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(acked_by(&plane).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_starting_envoy_has_acked_nothing_while_it_warms_its_clusters() {
+    let plane = start(None, &["a", "b"]).await;
+    let mut client = connect(&plane, "envoy").await;
+    client.subscribe(&CLUSTER, &[]);
+    client.subscribe(&ENDPOINT, &["a", "b"]);
+    answer_all(&mut client, None).await;
+    sleep(Duration::from_secs(50)).await;
+    let reports = acked_by(&plane).await;
+    assert!(
+        reports.iter().all(|report| *report == "part_status"),
+        "{reports:?}"
+    );
+
+    request_other_types(&mut client);
     answer_all(&mut client, None).await;
     assert_eq!(acked_by(&plane).await, ALL_REPORTS);
 }

@@ -23,6 +23,8 @@ mod last_good;
 #[cfg(feature = "steering")]
 mod late_requests;
 mod lifetime;
+#[cfg(feature = "steering")]
+mod lost_streams;
 mod refused_secrets;
 mod released;
 #[cfg(feature = "steering")]
@@ -37,3 +39,5 @@ mod testing;
 #[cfg(all(feature = "consistency", feature = "testing"))]
 mod tracked;
 mod waiting;
+#[cfg(feature = "steering")]
+mod waiting_hosts;

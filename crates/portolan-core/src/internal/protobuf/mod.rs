@@ -144,6 +144,16 @@ pub fn repeated(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
     fields.filter_map(move |(at, value)| value.bytes().filter(|_| at == number))
 }
 
+/// Encodes a message with these length-delimited fields, whose numbers are below 16.
+#[must_use]
+pub fn with_bytes_fields(fields: &[(u8, &[u8])]) -> bytes::Bytes {
+    let mut message = bytes::BytesMut::new();
+    for (number, content) in fields {
+        crate::wire::put_field(*number, content, &mut message);
+    }
+    message.freeze()
+}
+
 /// Iterates over the content of a packed field. Ends after the first error.
 pub fn packed(content: &[u8], wire: Wire) -> impl Iterator<Item = Result<Value<'_>, Malformed>> {
     let mut reader = fields(content);

@@ -2,10 +2,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use portolan_core::Node;
-use portolan_core::internal::lock;
+use portolan_core::internal::{NodeStreams, StreamKind, lock};
 
 use super::StreamProgress;
 use super::commands::{Commands, Inspection, Mailbox};
@@ -13,7 +13,11 @@ use crate::StreamInfo;
 
 /// The records of all streams by node id. A stream locks it only when it opens or closes.
 #[derive(Debug, Default)]
-pub(super) struct Index(Mutex<Nodes>);
+pub(super) struct Index {
+    nodes: Mutex<Nodes>,
+    /// Locked after `nodes`. Its clock starts at the Unix epoch.
+    kinds: Mutex<NodeStreams>,
+}
 
 type Nodes = BTreeMap<Arc<str>, Vec<Arc<Slot>>>;
 
@@ -88,13 +92,19 @@ impl Index {
         let mut nodes = self.lock();
         let slots = nodes.entry(slot.node.id().into()).or_default();
         slots.push(Arc::clone(slot));
+        if let Some(kind) = slot.info.peer().stream_kind() {
+            lock(&self.kinds).opened(slot.node.id(), kind);
+        }
         slots.len() == 1
     }
 
     /// Removes the record of this stream. The node may have others.
-    pub(super) fn remove(&self, slot: &Arc<Slot>) {
+    pub(super) fn remove(&self, slot: &Arc<Slot>, is_needed: bool) {
         let mut nodes = self.lock();
         let id = slot.node.id();
+        if let Some(kind) = slot.info.peer().stream_kind() {
+            lock(&self.kinds).closed(id, kind, is_needed, since_epoch());
+        }
         let Some(slots) = nodes.get_mut(id) else {
             return;
         };
@@ -116,7 +126,24 @@ impl Index {
         self.lock().values().cloned().collect()
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Nodes> {
-        lock(&self.0)
+    /// A kind of stream that the node with these records has lost, and the time of the loss.
+    pub(super) fn lost_stream(&self, slots: &[Arc<Slot>]) -> Option<(StreamKind, SystemTime)> {
+        let slot = slots.first()?;
+        // Most nodes use ADS, and reading them needs no shared lock.
+        if slot.info.peer().stream_kind() == Some(&StreamKind::Aggregated) {
+            return None;
+        }
+        let lost = lock(&self.kinds)
+            .lost(slot.node.id(), since_epoch())
+            .cloned()?;
+        Some((lost.kind, SystemTime::UNIX_EPOCH + lost.since))
     }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Nodes> {
+        lock(&self.nodes)
+    }
+}
+
+fn since_epoch() -> Duration {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

@@ -141,7 +141,7 @@ impl StatusRegistry {
     /// One node, or `None` if it has no open stream.
     #[must_use]
     pub fn node(&self, id: &str) -> Option<NodeStatus> {
-        NodeStatus::of(&self.index.of_node(id))
+        NodeStatus::of(&self.index.of_node(id), &self.index)
     }
 
     /// The streams of a node that ended, oldest first. The registry remembers the last 1,024 streams of all nodes that sent
@@ -184,28 +184,34 @@ impl StatusRegistry {
 
     /// All nodes, ordered by id. The iterator reads each node when it reaches it.
     pub fn nodes(&self) -> impl Iterator<Item = NodeStatus> + use<> {
-        self.nodes_with(|_| true)
+        self.nodes_with(|_, _| true)
     }
 
     /// The nodes that reject a resource. Use their number for an alert.
     pub fn rejecting(&self) -> impl Iterator<Item = NodeStatus> + use<> {
-        self.nodes_with(StreamProgress::is_rejecting)
+        self.nodes_with(|slots, _| slots.iter().any(|slot| slot.progress().is_rejecting()))
     }
 
     /// The nodes that have not completely received and answered the latest publication, or that have none. A client
     /// delays its ACK while resources are warming.
     pub fn unsettled(&self) -> impl Iterator<Item = NodeStatus> + use<> {
-        self.nodes_with(|progress| !progress.is_settled())
+        self.nodes_with(|slots, index| {
+            let has_unsettled_stream = slots.iter().any(|slot| !slot.progress().is_settled());
+            has_unsettled_stream || index.lost_stream(slots).is_some()
+        })
     }
 
-    /// The nodes with a stream that matches the condition.
+    /// The nodes whose streams match the condition.
     fn nodes_with(
         &self,
-        is_so: fn(&StreamProgress) -> bool,
+        matches: fn(&[Arc<Slot>], &Index) -> bool,
     ) -> impl Iterator<Item = NodeStatus> + use<> {
-        let nodes = self.index.nodes().into_iter();
-        nodes
-            .filter(move |slots| slots.iter().any(|slot| is_so(&slot.progress())))
-            .filter_map(|slots| NodeStatus::of(&slots))
+        let index = Arc::clone(&self.index);
+        self.index.nodes().into_iter().filter_map(move |slots| {
+            if !matches(&slots, &index) {
+                return None;
+            }
+            NodeStatus::of(&slots, &index)
+        })
     }
 }

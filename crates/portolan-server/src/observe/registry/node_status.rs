@@ -1,9 +1,12 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::{Generation, MissingSecret, Node, Settlement, TypeUrl};
+use portolan_core::internal::StreamKind;
+use portolan_core::{
+    Generation, MissingResource, MissingSecret, Node, Settlement, TypeUrl, WaitingHost,
+};
 
-use super::{Slot, StreamProgress, TypeStatus};
+use super::{Index, Slot, StreamProgress, TypeStatus};
 use crate::StreamInfo;
 
 /// The versions that a connected node was sent, and whether it has ACKed or NACKed them.
@@ -29,15 +32,17 @@ use crate::StreamInfo;
 pub struct NodeStatus {
     node: Arc<Node>,
     streams: Vec<StreamStatus>,
+    lost_stream: Option<(StreamKind, SystemTime)>,
 }
 
 impl NodeStatus {
     /// Builds the status of a node from its streams. Returns `None` if there are none.
-    pub(super) fn of(slots: &[Arc<Slot>]) -> Option<Self> {
+    pub(super) fn of(slots: &[Arc<Slot>], index: &Index) -> Option<Self> {
         let newest = slots.last()?;
         Some(Self {
             node: Arc::clone(&newest.node),
             streams: slots.iter().map(|slot| StreamStatus::of(slot)).collect(),
+            lost_stream: index.lost_stream(slots),
         })
     }
 
@@ -75,10 +80,18 @@ impl NodeStatus {
         self.streams.iter().any(StreamStatus::is_rejecting)
     }
 
-    /// Whether all streams of the node are settled.
+    /// Whether all streams of the node are settled. Without ADS, a node is also unsettled for up to a minute after it has lost its last
+    /// stream of a type, until that type reconnects.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.streams.iter().all(StreamStatus::is_settled)
+        self.lost_stream.is_none() && self.streams.iter().all(StreamStatus::is_settled)
+    }
+
+    /// A kind of stream that the node has had and lacks now, and the time of its end.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lost_stream(&self) -> Option<&(StreamKind, SystemTime)> {
+        self.lost_stream.as_ref()
     }
 }
 
@@ -195,6 +208,20 @@ impl StreamStatus {
         self.progress.answers.missing_secrets()
     }
 
+    /// A cluster or assignment that a gRPC client needs, but that is not published.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn missing_resource(&self) -> Option<&MissingResource> {
+        self.progress.answers.missing_resource.as_deref()
+    }
+
+    /// The first virtual hosts that wait for their clusters, and the number of all.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting_hosts(&self) -> (&[WaitingHost], usize) {
+        self.progress.answers.waiting_hosts()
+    }
+
     /// Whether the client rejects resources of this type, and only draining listeners use them.
     #[doc(hidden)]
     #[must_use]
@@ -220,7 +247,8 @@ impl StreamStatus {
     /// or its time limit ends, because the client may still NACK the response.
     ///
     /// The server expects requests only on ADS: the other types of a client that has reconnected, the listeners of a starting
-    /// Envoy, and the resources to which gRPC's new listeners, routes and clusters refer.
+    /// Envoy, and the resources to which gRPC's new listeners, routes and clusters refer. A cluster or assignment that gRPC needs
+    /// counts without a time limit while it is not published.
     #[must_use]
     pub fn expected_request(&self) -> Option<&TypeUrl> {
         self.progress.answers.expected_request.as_ref()

@@ -1,6 +1,7 @@
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use super::{NodeStatus, Slot, StatusRegistry};
+use super::{Index, NodeStatus, Slot, StatusRegistry};
 
 /// A value of your own for each connected node, for example its row in a table.
 ///
@@ -38,7 +39,8 @@ impl<T> NodeSummaries<T> {
         let mut rest = &changed[..];
         for node in outdated {
             let slots = rest.split_off(..node.revision.streams);
-            node.value = slots.and_then(NodeStatus::of).as_ref().map(&mut summarize);
+            let current = slots.and_then(|slots| NodeStatus::of(slots, &status.index));
+            node.value = current.as_ref().map(&mut summarize);
         }
         self.0.iter().filter_map(|node| node.value.as_ref())
     }
@@ -51,7 +53,10 @@ impl<T> NodeSummaries<T> {
         let nodes = status.index.lock();
         let mut changed = Vec::new();
         // Each node is a cache miss, and the misses only overlap in a short loop.
-        let revisions: Vec<_> = nodes.values().map(|slots| Revision::of(slots)).collect();
+        let revisions: Vec<_> = nodes
+            .values()
+            .map(|slots| Revision::of(slots, &status.index))
+            .collect();
         self.0.reserve_exact(nodes.len());
         for ((id, slots), revision) in nodes.iter().zip(revisions) {
             while previous
@@ -87,11 +92,14 @@ struct Revision {
     updates: usize,
     /// The sum of the settled generations, which also rise without an update by the stream.
     settled: u64,
+    /// A loss also ends without an update, when its time is over.
+    lost_since: Option<SystemTime>,
 }
 
 impl Revision {
-    fn of(slots: &[Arc<Slot>]) -> Self {
+    fn of(slots: &[Arc<Slot>], index: &Index) -> Self {
         Self {
+            lost_since: index.lost_stream(slots).map(|(_, since)| since),
             last_stream: slots.last().map(|slot| slot.info.id()),
             streams: slots.len(),
             updates: slots

@@ -9,6 +9,9 @@ use super::TransitionStatus;
 /// Maximum number of pending names in a status.
 const MAX_AWAITED: usize = 3;
 
+/// Maximum number of earlier responses whose times a status keeps.
+const MAX_OVERTAKEN: usize = 16;
+
 /// The status of one type on a stream.
 #[derive(Clone, Debug)]
 pub struct TypeStatus {
@@ -18,6 +21,8 @@ pub struct TypeStatus {
     names: usize,
     wildcard: bool,
     sent: Option<ResponseStatus>,
+    /// The unanswered responses before `sent`, oldest first, with the times at which they were sent.
+    overtaken: Vec<(Nonce, SystemTime)>,
     accepted: Option<ResponseStatus>,
     /// The version of the resources that the client had when it reconnected, if it needed no others.
     resumed: Option<Version>,
@@ -39,6 +44,7 @@ impl TypeStatus {
             names: 0,
             wildcard: false,
             sent: None,
+            overtaken: Vec::new(),
             accepted: None,
             resumed: None,
             rejection: None,
@@ -59,12 +65,28 @@ impl TypeStatus {
     }
 
     pub(super) fn send(&mut self, response: ResponseStatus) {
-        self.sent = Some(response);
+        let was_pending = self.is_pending();
+        let Some(previous) = self.sent.replace(response).filter(|_| was_pending) else {
+            return;
+        };
+        if let Some((nonce, _)) = self.overtaken.get_mut(MAX_OVERTAKEN - 1) {
+            // The last entry stands for all further responses. It keeps its time, so the client never looks less behind than it is.
+            *nonce = previous.nonce;
+        } else {
+            self.overtaken.push((previous.nonce, previous.at));
+        }
+    }
+
+    /// Notes an ACK or a NACK. A client reads responses in order, so it has read the earlier ones too.
+    fn note_answer(&mut self, nonce: Nonce) {
+        self.answered = self.answered.max(Some(nonce));
+        self.overtaken.retain(|(sent, _)| *sent > nonce);
+        self.overtaken.shrink_to_fit();
     }
 
     pub(super) fn accept(&mut self, response: ResponseStatus) {
         let nonce = response.nonce;
-        self.answered = self.answered.max(Some(nonce));
+        self.note_answer(nonce);
         // The client may still reject resources that a partial response does not contain.
         self.rejection
             .take_if(|rejection| self.full_state && rejection.response.nonce < nonce);
@@ -75,7 +97,7 @@ impl TypeStatus {
     }
 
     pub(super) fn reject(&mut self, mut rejection: RejectionStatus) {
-        self.answered = self.answered.max(Some(rejection.response.nonce));
+        self.note_answer(rejection.response.nonce);
         if let Some(last) = &self.rejection {
             rejection.since = last.since;
         }
@@ -174,6 +196,14 @@ impl TypeStatus {
     pub fn is_pending(&self) -> bool {
         let sent = self.sent.as_ref();
         sent.is_some_and(|sent| self.answered < Some(sent.nonce))
+    }
+
+    /// The time at which the oldest response without an ACK or NACK was sent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pending_since(&self) -> Option<SystemTime> {
+        let newest = self.sent.as_ref().filter(|_| self.is_pending())?;
+        Some(self.overtaken.first().map_or(newest.at, |(_, at)| *at))
     }
 }
 

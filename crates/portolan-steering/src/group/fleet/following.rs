@@ -410,8 +410,9 @@ fn may_leave_cohort(state: &GroupState) -> bool {
 /// Whether some stream ACKs a configuration, and none NACKs it.
 fn has_only_acks(state: &GroupState, config: ConfigId) -> bool {
     let mut has_ack = false;
+    let now = state.settings.clock.elapsed();
     for stream in state.streams.iter() {
-        match stream.outcome(config) {
+        match state.streams.outcome(stream, config, now) {
             Outcome::Acked => has_ack = true,
             Outcome::Nacked(_) => return false,
             Outcome::Waiting => {}
@@ -469,9 +470,10 @@ fn record_answer(state: &mut GroupState, cohort: &Cohort) {
     let Some(rollout) = state.decisions().rollout() else {
         return;
     };
-    let streams = state.streams.steered();
+    let now = state.settings.clock.elapsed();
+    let outcome = |stream| state.streams.outcome(stream, rollout.to, now);
     // ACKs sort first and NACKs last.
-    let error = match streams.map(|stream| stream.outcome(rollout.to)).min() {
+    let error = match state.streams.steered().map(outcome).min() {
         Some(Outcome::Acked) => None,
         Some(Outcome::Nacked(error)) => Some(error),
         Some(Outcome::Waiting) | None => return,

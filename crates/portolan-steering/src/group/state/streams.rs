@@ -9,7 +9,12 @@ use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_core::Snapshot;
+use portolan_core::internal::NodeStreams;
+
+use crate::configuration::ConfigId;
 use crate::group::stream::Stream;
+use crate::rollout::Outcome;
 
 /// A polling client counts as a node for this time after each request.
 const POLL_MEMORY: Duration = Duration::from_secs(120);
@@ -22,6 +27,7 @@ pub(crate) struct Streams {
     by_id: BTreeMap<u64, Stream>,
     /// The id of the last request of each polling client, by [`Stream::poll_key`].
     last_polls: HashMap<u64, u64>,
+    kinds: NodeStreams,
 }
 
 impl Streams {
@@ -89,8 +95,37 @@ impl Streams {
             Some((last, _)) => last + 1,
             None => 0,
         };
+        if let Some(kind) = &stream.kind {
+            self.kinds.opened(&stream.node, kind);
+        }
         self.by_id.insert(id, stream);
         id
+    }
+
+    /// Notes the end of a removed stream. `model` shows whether its node will replace it.
+    pub(in crate::group) fn note_end(
+        &mut self,
+        stream: &Stream,
+        model: Option<&Snapshot>,
+        now: Duration,
+    ) {
+        if let Some(kind) = &stream.kind {
+            let is_needed = model.is_none_or(|model| kind.is_needed_for(model));
+            self.kinds.closed(&stream.node, kind, is_needed, now);
+        }
+    }
+
+    /// The answer of a stream, as a rollout counts it. An ACK proves nothing while its node has yet to reconnect another stream.
+    pub(in crate::group) fn outcome(
+        &self,
+        stream: &Stream,
+        config: ConfigId,
+        now: Duration,
+    ) -> Outcome {
+        match stream.outcome(config) {
+            Outcome::Acked if self.kinds.lost(&stream.node, now).is_some() => Outcome::Waiting,
+            outcome => outcome,
+        }
     }
 
     pub(in crate::group) fn remove(&mut self, id: u64) -> Option<Stream> {

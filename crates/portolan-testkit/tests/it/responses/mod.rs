@@ -4,4 +4,5 @@ mod deletion;
 mod order;
 mod pacing;
 mod publication;
+mod runtime_layers;
 mod splitting;

@@ -130,15 +130,15 @@ fn the_removal_of_the_last_listener_is_not_acked_before_envoy_requests_listeners
 }
 
 #[test]
-fn an_envoy_without_lds_and_rds_settles_after_5_s_if_its_group_has_listeners_or_routes() {
+fn an_envoy_without_lds_and_rds_settles_after_60_s_if_its_group_has_listeners_or_routes() {
     let only_routes = site();
     only_routes.remove(&LISTENER, ["l"]);
     let neither = site();
     neither.remove(&LISTENER, ["l"]);
     neither.remove(&ROUTE, ["r"]);
     for (source, time) in [
-        (site(), secs(5)),
-        (only_routes, secs(5)),
+        (site(), secs(60)),
+        (only_routes, secs(60)),
         (neither, secs(0)),
     ] {
         let mut pair = Pair::open(PlainClient::delta(), &source, with_agent(setup(), "envoy"));
@@ -303,4 +303,31 @@ fn grpc_is_expected_to_request_the_clusters_of_repaired_routes() {
     pair.advance(secs(10));
     source.put([route]);
     assert_settles_after(&mut pair, secs(1));
+}
+
+#[test]
+fn grpc_does_not_settle_while_it_needs_an_unpublished_cluster_or_assignment() {
+    let source = site();
+    let mut pair = grpc(&source);
+    let [routes, cluster, endpoints] = route_to_b();
+    source.put([routes]);
+    for (url, missing) in [(CLUSTER, cluster), (ENDPOINT, endpoints)] {
+        pair.drive();
+        pair.client.subscribe(&url, ["b"]);
+        pair.advance(secs(600));
+        assert_eq!(settlements(&mut pair), [false; 0], "without {url}");
+        source.put([missing]);
+    }
+    assert_settles_after(&mut pair, Duration::ZERO);
+}
+
+#[test]
+fn grpc_settles_while_a_running_call_keeps_its_subscription_to_a_deleted_cluster() {
+    let source = site();
+    let mut pair = grpc(&source);
+    source.put([fixture::route("r", [""; 0])]);
+    source.remove(&CLUSTER, ["a"]);
+    source.remove(&ENDPOINT, ["a"]);
+    pair.advance(secs(3600));
+    assert_eq!(settlements(&mut pair), [false], "{}", pair.transcript());
 }

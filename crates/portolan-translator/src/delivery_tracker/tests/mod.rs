@@ -49,7 +49,7 @@ fn end(wait: Wait<'_, &'static str>) -> Outcomes {
 }
 
 fn is_over(wait: &Wait<'_, &'static str>) -> bool {
-    let mut settled = std::pin::pin!(wait.settled());
+    let mut settled = std::pin::pin!(wait.all_complete());
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     settled.as_mut().poll(&mut context).is_ready()
 }

@@ -1,7 +1,7 @@
 //! The reply of one node to the result of a part, after a sequence of events of its stream.
 
 use portolan_core::well_known::ROUTE;
-use portolan_core::{Blame, DeliveryRecord, RejectedResource, Resource, Snapshot};
+use portolan_core::{Blame, DeliveryRecord, RejectedResource, Resource, Snapshot, WaitingHost};
 use portolan_references::pieces::Piece;
 
 use super::*;
@@ -229,6 +229,49 @@ fn a_delayed_resource_is_pending_until_the_client_answers_its_type() {
     assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "pending");
     report(&tracker, 6, &DeliveryRecord::default());
     assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "ACKed");
+}
+
+/// A record in which only the virtual host `web` of the route configuration `x` waits.
+fn with_waiting_host(mut record: DeliveryRecord) -> DeliveryRecord {
+    record.delayed_updates.push((ROUTE, "x".into()));
+    record.waiting_hosts.push(WaitingHost {
+        route_configuration: "x".into(),
+        name: "web".into(),
+        cluster: "slow".into(),
+    });
+    record
+}
+
+#[test]
+fn a_waiting_host_is_pending_until_the_client_answers_its_new_version() {
+    let tracker = settled_with(&[ROUTE]);
+    let replies = || {
+        let host = |name| reply_to_value(&tracker, Piece::whole(&ROUTE, "x").with_member(name), 5);
+        [
+            host("web"),
+            host("shop"),
+            reply_to_resource(&tracker, ROUTE, 5),
+            reply_to_any_route(&tracker, 5),
+        ]
+    };
+    report(&tracker, 5, &with_waiting_host(DeliveryRecord::default()));
+    assert_eq!(replies(), ["pending", "ACKed", "pending", "pending"]);
+    report(&tracker, 5, &unanswered(ROUTE, DeliveryRecord::default()));
+    assert_eq!(replies(), ["pending", "ACKed", "pending", "pending"]);
+    report(&tracker, 5, &DeliveryRecord::default());
+    assert_eq!(replies(), ["ACKed"; 4]);
+}
+
+#[test]
+fn a_host_whose_wait_ends_in_a_nacked_response_is_a_suspect_beside_its_changed_neighbour() {
+    let tracker = settled_with(&[ROUTE]);
+    report(&tracker, 5, &with_waiting_host(DeliveryRecord::default()));
+    nack(&tracker, 6, &ROUTE, "regex");
+    report(&tracker, 6, &rejecting(ROUTE, Blame::Invalid, "regex"));
+    let host = |name| Piece::whole(&ROUTE, "x").with_member(name);
+    assert_eq!(reply_to_value(&tracker, host("web"), 5), "withheld");
+    assert_eq!(reply_to_value(&tracker, host("shop"), 6), "withheld");
+    assert_eq!(reply_to_value(&tracker, host("blog"), 5), "ACKed");
 }
 
 #[test]

@@ -14,7 +14,8 @@ pub enum NodeOutcome {
     ///
     /// An ACK means that the client considers the resources valid, not that they are active yet or that requests succeed. On
     /// ADS, the outcome includes the resources that the client is still expected to request, for example after a reconnect. The
-    /// server expects such a request only for a few seconds. Without ADS, only the node's open streams count.
+    /// server expects such a request for a few seconds, and the listeners of a starting Envoy for a minute. Without ADS, the outcome
+    /// includes each type of stream that the node has had in the last minute.
     Acked,
     /// The node NACKed a resource of the publication, possibly one that is unchanged since an earlier NACK. Other resources
     /// may still be on their way.

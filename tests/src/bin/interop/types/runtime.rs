@@ -1,4 +1,4 @@
-//! A runtime layer is set, changed and emptied.
+//! A runtime layer is set, changed and deleted.
 
 use portolan::core::SnapshotBuilder;
 use portolan::resources::AddTyped;
@@ -24,9 +24,10 @@ pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {
     stage.accepted().await
 }
 
-/// An empty layer, because SotW has no removal of a layer.
 fn fill(out: &mut SnapshotBuilder, value: Option<&str>) -> Result<(), TestError> {
-    out.add(&layer(value))?;
+    if value.is_some() {
+        out.add(&layer(value))?;
+    }
     Ok(())
 }
 
