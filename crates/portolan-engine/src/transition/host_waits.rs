@@ -139,8 +139,11 @@ impl HostSearch<'_> {
         };
 
         let obstacle = self.obstacle(host);
-        let may_wait_alone =
-            self.has_run(host, last_clock.is_some()) && !self.leaves_failing_cluster(host);
+        // An empty cluster may have been scaled to zero, while the old pods of the ready move may stop soon.
+        let gaining = host.shifts.iter().flat_map(|shift| &shift.gaining);
+        let may_harm =
+            clusters.hold_ready_move_for_endpoints(gaining) || self.leaves_failing_cluster(host);
+        let may_wait_alone = !may_harm && self.has_run(host, last_clock.is_some());
         if may_wait_alone || last_clock.is_some() {
             waits
                 .clocks

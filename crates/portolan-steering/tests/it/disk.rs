@@ -75,12 +75,7 @@ async fn a_rollback_and_the_history_survive_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transition_continues_after_a_restart_with_a_change() {
-    let warming = |cluster| {
-        let mut snapshot = model(cluster).edit();
-        snapshot.remove(&ENDPOINT, cluster);
-        snapshot.build()
-    };
+async fn removals_are_delayed_after_a_restart_with_a_change() {
     let directory = tempdir().unwrap();
     let (mut replica, mut fleet) = fleet(on_disk(&directory), 3).await;
     replica.publish(&model("b"));
@@ -90,10 +85,13 @@ async fn a_transition_continues_after_a_restart_with_a_change() {
     fleet
         .iter_mut()
         .for_each(|envoy| envoy.connect_to(&replica.0));
-    for (next, expected) in [(warming("c"), "bbb"), (model("c"), "ccc")] {
-        replica.publish(&next);
-        run(&mut fleet, 3).await;
-        assert_eq!(routes(&fleet), expected);
+    replica.publish(&model("c"));
+    for keeps_old_cluster in [true, false] {
+        run(&mut fleet, 4).await;
+        assert_eq!(routes(&fleet), "ccc");
+        for envoy in &fleet {
+            assert_eq!(envoy.client.clusters().contains_key("b"), keeps_old_cluster);
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use portolan_testkit::EnvoyMux;
 use super::config::Edit::{self, *};
 use super::config::Front::Routes;
 use super::config::Pick::{New, Old};
-use super::config::Quality::{Eds, Invalid, Late, Static};
+use super::config::Quality::{self, Eds, Invalid, Late, Static};
 use super::config::{INNER, OWN};
 use super::history::{Clusters, History, How, Run, Step};
 use super::known::check;
@@ -91,6 +91,18 @@ fn routes_do_not_wait_after_their_old_backend_was_scaled_to_zero() {
         expect(&[BackendLeft], &first, &[(&moved, 1), (&[emptied], 30)]);
         expect(&[BackendLeft], &first, &[(&[Empty(1)], 3), (&moved, 30)]);
     }
+}
+
+#[test]
+fn a_ready_move_does_not_wait_long_for_an_empty_cluster_of_its_host() {
+    let first = [Listener(0, Routes(1), false), Route(1, 1, Some(New(Eds)))];
+    let to_empty = Route(1, 1, Some(New(Quality::Empty)));
+    expect(&[], &first, &[(&[to_empty], 6), (&[Fill], 1)]);
+    expect(
+        &[TimeLimit],
+        &first,
+        &[(&[to_empty, Route(1, 0, Some(New(Eds)))], 6), (&[Fill], 1)],
+    );
 }
 
 #[test]

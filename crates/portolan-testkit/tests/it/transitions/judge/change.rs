@@ -141,7 +141,7 @@ pub(super) fn is_backend((url, _): &Key) -> bool {
 }
 
 /// The clusters whose share rises, if both routes have the same match and forward their requests.
-fn gaining(pair: RoutePair<'_>) -> Vec<&str> {
+pub(super) fn gaining(pair: RoutePair<'_>) -> Vec<&str> {
     let (Some(old), Some(new)) = pair else {
         return Vec::new();
     };

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 
-use super::change::{Change, HostChange, RoutePair, is_backend};
+use super::change::{Change, HostChange, RoutePair, gaining, is_backend};
 use super::config::OWN;
 use super::history::{Clusters, How, Published, Run};
 use super::probe::{
@@ -197,6 +197,9 @@ impl Request<'_> {
         } else {
             &routes[..]
         };
+        if self.waits_for_endpoints_beside_other_move(&unit, own_routes) {
+            return false;
+        }
         let mut own_clusters = Vec::from_iter(
             own_routes
                 .iter()
@@ -216,6 +219,18 @@ impl Request<'_> {
             });
             !is_scaled && !is_replaced(self.envoy, unit.new, cluster) && !unit.is_empty(cluster)
         })
+    }
+
+    /// A move to a cluster with endpoints does not wait long for an empty cluster of its host.
+    fn waits_for_endpoints_beside_other_move(
+        &self,
+        unit: &Change<'_>,
+        routes: &[RoutePair<'_>],
+    ) -> bool {
+        let failing = failing_backend(unit.new, self.probe);
+        let mut targets = routes.iter().flat_map(|pair| gaining(*pair));
+        failing.is_some_and(|((_, name), _)| unit.is_empty(&name))
+            && targets.any(|name| !unit.is_empty(name))
     }
 
     fn must_step_aside(&self, unit: &Change<'_>) -> bool {
