@@ -23,6 +23,8 @@ mod last_good;
 #[cfg(feature = "steering")]
 mod late_requests;
 mod lifetime;
+#[cfg(feature = "steering")]
+mod lost_streams;
 mod refused_secrets;
 mod released;
 #[cfg(feature = "steering")]
@@ -39,3 +41,5 @@ mod tracked;
 #[cfg(feature = "store")]
 mod trust;
 mod waiting;
+#[cfg(feature = "steering")]
+mod waiting_hosts;

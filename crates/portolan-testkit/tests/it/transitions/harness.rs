@@ -12,6 +12,9 @@ use proptest::test_runner::RngSeed;
 /// How long connections of old listeners drain in these tests.
 pub(crate) const DRAIN: Duration = Duration::from_secs(30);
 
+/// How long a change may wait unless it belongs to a moving host.
+pub(crate) const SHORT_WAIT: Duration = Duration::from_secs(2);
+
 pub(crate) const fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
@@ -265,6 +268,18 @@ pub(crate) fn expect_no_faults(pair: &Pair<CheckedEnvoy>) {
         pair.client.faults.is_empty(),
         "{:#?}\n{}",
         pair.client.faults,
+        pair.transcript()
+    );
+}
+
+/// Asserts that requests failed only for a new cluster, for which nothing waits after a reconnect.
+#[track_caller]
+pub(crate) fn expect_faults_only_for(pair: &Pair<CheckedEnvoy>, new_cluster: &str) {
+    let faults = &pair.client.faults;
+    let marker = format!(": {new_cluster}: ");
+    assert!(
+        faults.iter().all(|fault| fault.contains(&marker)),
+        "{faults:#?}\n{}",
         pair.transcript()
     );
 }
