@@ -1,7 +1,8 @@
 //! Converts a snapshot into a bootstrap in which all resources are static.
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
@@ -190,7 +191,7 @@ impl<'a> Fold<'a> {
     /// A listener that accepts no connections, for a route configuration that no listener refers to.
     fn listener_of(&mut self, table: &Resource) -> Result<Listener, EnvoyGateError> {
         let name = format!("portolan-envoy-gate/{}", table.name());
-        let nowhere = (Ipv4Addr::LOCALHOST, 0).into();
+        let nowhere = unbound_address(&name);
         let mut listener = build::http_listener(name, nowhere, table.name().as_str());
         listener.bind_to_port = Some(false);
         self.inline(&mut listener, false)?;
@@ -265,6 +266,14 @@ impl<'a> Fold<'a> {
         all.flat_map(|set| set.iter())
             .filter(|found| found.is_resource())
     }
+}
+
+/// An address for the listener with this name. Envoy rejects two listeners with one address, even if they do not bind to it.
+fn unbound_address(listener: &str) -> SocketAddr {
+    let mut hasher = DefaultHasher::new();
+    listener.hash(&mut hasher);
+    let [first, second, third, high, low, ..] = hasher.finish().to_le_bytes();
+    ([127, first, second, third], u16::from_be_bytes([high, low])).into()
 }
 
 fn key(resource: &Resource) -> Key {

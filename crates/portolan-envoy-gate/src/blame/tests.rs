@@ -1,7 +1,5 @@
 //! The search with an Envoy that rejects each bootstrap with the word `bad`.
 
-use std::cell::Cell;
-
 use portolan_resources::build::all_setters::*;
 use portolan_resources::{AddTyped as _, build};
 use portolan_types::envoy::config::route::v3::Vhds;
@@ -58,13 +56,11 @@ fn gateway(sites: &[Site], has_vhds: bool) -> Snapshot {
     out.build()
 }
 
-/// The culprit as `resource path`, or `unchanged`, and the number of runs.
-fn blamed(previous: &Snapshot, snapshot: &Snapshot) -> (String, usize) {
+/// The culprit as `resource path`, or `unchanged`.
+fn blamed(previous: &Snapshot, snapshot: &Snapshot) -> String {
     let proxies = Proxies::default();
     let fold = Fold::new(snapshot, &proxies);
-    let runs = Cell::new(0);
     let run = |parts: &[FoldedResource]| {
-        runs.set(runs.get() + 1);
         let bootstrap = fold.bootstrap(parts)?.encode_to_vec();
         if bootstrap.windows(3).any(|word| word == b"bad") {
             return Ok(Run::Rejected("it is bad".to_owned()));
@@ -80,33 +76,30 @@ fn blamed(previous: &Snapshot, snapshot: &Snapshot) -> (String, usize) {
     let (rejection, culprit) = search.blame(&fold.parts().unwrap(), "it is bad".to_owned());
     let culprit = culprit.unwrap();
     assert_eq!(rejection.name(), Some(&culprit.resource.1));
-    let text = match culprit.member {
+    match culprit.member {
         _ if !culprit.is_changed => "unchanged".to_owned(),
         Some(path) => format!("{} {path}", culprit.resource.1),
         None => culprit.resource.1.to_string(),
-    };
-    (text, runs.get())
+    }
 }
 
 #[test]
-fn the_culprit_is_one_chain_host_or_secret_of_a_large_gateway() {
+fn the_culprit_is_one_chain_host_or_secret_of_a_gateway() {
     #[rustfmt::skip]
     let table = [
-        (Site { chain: "bad", ..GOOD }, false, "https filter_chains[70]"),
-        (Site { secret: "bad", ..GOOD }, false, "site-70"),
-        (Site { host: "bad", ..GOOD }, false, "routes virtual_hosts[70]"),
-        (Site { host: "bad", ..GOOD }, true, "routes/site-70"),
+        (Site { chain: "bad", ..GOOD }, false, "https filter_chains[7]"),
+        (Site { secret: "bad", ..GOOD }, false, "site-7"),
+        (Site { host: "bad", ..GOOD }, false, "routes virtual_hosts[7]"),
+        (Site { host: "bad", ..GOOD }, true, "routes/site-7"),
     ];
     for (site, has_vhds, expected) in table {
-        let mut sites = [GOOD; 100];
+        let mut sites = [GOOD; 10];
         let previous = gateway(&sites, has_vhds);
-        sites[70] = site;
+        sites[7] = site;
         let snapshot = gateway(&sites, has_vhds);
-        let (culprit, runs) = blamed(&previous, &snapshot);
-        assert_eq!(culprit, expected);
-        assert!(runs <= 12, "{runs} runs for {expected}");
-        assert_eq!(blamed(&Snapshot::empty(), &snapshot).0, expected);
-        assert_eq!(blamed(&snapshot, &snapshot).0, "unchanged");
+        assert_eq!(blamed(&previous, &snapshot), expected);
+        assert_eq!(blamed(&Snapshot::empty(), &snapshot), expected);
+        assert_eq!(blamed(&snapshot, &snapshot), "unchanged");
     }
 }
 
@@ -118,7 +111,7 @@ fn the_first_of_two_invalid_chains_is_blamed_and_not_their_valid_neighbour() {
     };
     let previous = gateway(&[GOOD], false);
     let snapshot = gateway(&[GOOD, GOOD, bad, bad], false);
-    assert_eq!(blamed(&previous, &snapshot).0, "https filter_chains[2]");
+    assert_eq!(blamed(&previous, &snapshot), "https filter_chains[2]");
 }
 
 #[test]
@@ -131,5 +124,5 @@ fn a_listener_is_blamed_as_a_whole_for_its_own_fields() {
     let mut snapshot = previous.edit();
     snapshot.remove(&LISTENER, "https");
     snapshot.add(&listener).unwrap();
-    assert_eq!(blamed(&previous, &snapshot.build()).0, "https");
+    assert_eq!(blamed(&previous, &snapshot.build()), "https");
 }

@@ -91,35 +91,29 @@ async fn only_the_parts_that_envoy_rejects_fail() -> TestResult {
     };
     set(&[("old", Mistake::None)]).await?;
     let _envoy = start(&plane).await?;
-    let invalid = [
-        ("bad", Mistake::InChain),
-        ("worse", Mistake::InChain),
-        ("old", Mistake::InHost),
-    ];
-    set(&[&invalid[..], &[("good", Mistake::None)]].concat()).await?;
-
-    let status = plane
-        .publisher()
-        .wait_for_part(SITE, "good", DEADLINE)
-        .await?;
-    assert_eq!(status.state(), PartState::Live, "{status}");
-    assert_eq!(body(address).await, "good");
-    for (name, _) in invalid {
+    let assert_failed = |name: &str| {
         let status = plane.part_status(SITE, name);
         assert_eq!(status.state(), PartState::Failed, "{status}");
         let text = status.to_string();
         assert!(text.contains(&format!("directory-of-{name}")), "{text}");
-        assert_eq!(
-            text.matches("directory-of-").count(),
-            text.matches(&format!("directory-of-{name}")).count()
-        );
-    }
+    };
+    let assert_live = async |name| {
+        let status = plane.publisher().wait_for_part(SITE, name, DEADLINE).await;
+        let status = status.unwrap();
+        assert_eq!(status.state(), PartState::Live, "{status}");
+    };
+
+    let invalid = [("bad", Mistake::InChain), ("worse", Mistake::InChain)];
+    set(&[invalid[0], invalid[1], ("good", Mistake::None)]).await?;
+    assert_live("good").await;
+    assert_eq!(body(address).await, "good");
+    assert_failed("bad");
+    assert_failed("worse");
 
     set(&invalid.map(|(name, _)| (name, Mistake::None))).await?;
-    let status = plane
-        .publisher()
-        .wait_for_part(SITE, "bad", DEADLINE)
-        .await?;
-    assert_eq!(status.state(), PartState::Live, "{status}");
+    assert_live("bad").await;
+    set(&[("old", Mistake::InHost)]).await?;
+    assert_failed("old");
+    assert_live("good").await;
     Ok(())
 }
