@@ -6,6 +6,7 @@ mod constant_moves;
 mod delays;
 mod discovered;
 mod empty_clusters;
+mod encoded;
 mod events;
 mod grpc_model;
 pub(crate) mod harness;

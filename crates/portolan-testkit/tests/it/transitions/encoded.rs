@@ -1,0 +1,150 @@
+//! Long waits that depend on fields of Envoy's messages: the time of a health check, and the pure move of a listener.
+
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan_core::{Resource, ResourceBuilder, TypeUrl};
+use portolan_engine::SessionConfig;
+use portolan_testkit::{Pair, PlainClient, Setup, TestSource};
+
+use crate::protobuf::{extension, field, integer};
+use crate::transitions::harness::secs;
+
+/// An EDS cluster whose health check has a timeout of 3 s.
+fn cluster(name: &str) -> ResourceBuilder {
+    const EDS: usize = 3;
+    let over_ads = field(3, field(1, field(3, "")));
+    let health_check = field(8, field(1, integer(1, 3)));
+    Resource::builder(
+        CLUSTER,
+        name,
+        [field(1, name), integer(2, EDS), over_ads, health_check].concat(),
+    )
+}
+
+fn endpoints(name: &str) -> ResourceBuilder {
+    let address = field(1, field(1, field(1, field(2, name))));
+    Resource::builder(
+        ENDPOINT,
+        name,
+        [field(1, name), field(2, field(2, address))].concat(),
+    )
+}
+
+/// A route configuration with a host for each cluster.
+fn routes(clusters: &[&str]) -> ResourceBuilder {
+    let mut body = field(1, "r");
+    for (position, cluster) in clusters.iter().enumerate() {
+        let name = format!("h{position}");
+        let route = [field(1, field(1, "/")), field(2, field(1, cluster))].concat();
+        body.extend(field(
+            2,
+            [field(1, &name), field(2, &name), field(3, route)].concat(),
+        ));
+    }
+    Resource::builder(ROUTE, "r", body)
+}
+
+fn tcp_listener(cluster: &str, stat_prefix: &str) -> ResourceBuilder {
+    let proxy = extension("filters.network.tcp_proxy.v3.TcpProxy", field(2, cluster));
+    let chain = field(3, field(3, field(4, proxy)));
+    Resource::builder(
+        LISTENER,
+        "l",
+        [field(1, "l"), chain, field(28, stat_prefix)].concat(),
+    )
+}
+
+fn source(referrer: ResourceBuilder) -> TestSource {
+    let source = TestSource::new();
+    source.put([
+        cluster("a"),
+        endpoints("a"),
+        cluster("c"),
+        endpoints("c"),
+        referrer,
+    ]);
+    source
+}
+
+fn connect(source: &TestSource) -> Pair<PlainClient> {
+    let setup = Setup::default().with_config(SessionConfig::default());
+    let mut pair = Pair::open(PlainClient::delta(), source, setup);
+    pair.client.subscribe(&CLUSTER, []);
+    pair.client.subscribe(&ENDPOINT, ["a", "b", "c"]);
+    pair.client.subscribe(&LISTENER, []);
+    pair.client.subscribe(&ROUTE, ["r"]);
+    pair.drive();
+    pair
+}
+
+/// Asserts that the client gets the published version of a resource after exactly this many seconds.
+#[track_caller]
+fn expect_arrival(
+    pair: &mut Pair<PlainClient>,
+    source: &TestSource,
+    (url, name): (&TypeUrl, &str),
+    seconds: u64,
+) {
+    let published = source
+        .snapshot()
+        .unwrap()
+        .lookup(url, name)
+        .present()
+        .unwrap()
+        .body();
+    pair.advance(secs(seconds - 1));
+    assert_ne!(
+        pair.client.resources(url)[name].body(),
+        published,
+        "{}",
+        pair.transcript()
+    );
+    pair.advance(secs(1));
+    assert_eq!(
+        pair.client.resources(url)[name].body(),
+        published,
+        "{}",
+        pair.transcript()
+    );
+}
+
+#[test]
+fn without_its_ack_a_cluster_is_active_a_second_after_the_timeout_of_its_health_check() {
+    let source = source(routes(&["a"]));
+    let mut pair = connect(&source);
+    pair.client.set_acks(false);
+    source.put([cluster("b"), endpoints("b"), routes(&["b"])]);
+    pair.advance(secs(5));
+    pair.client.ack(&ENDPOINT);
+    expect_arrival(&mut pair, &source, (&ROUTE, "r"), 4);
+}
+
+#[test]
+fn a_listener_that_only_moves_gets_the_long_wait() {
+    let source = source(tcp_listener("a", ""));
+    let mut pair = connect(&source);
+    source.put([cluster("b"), tcp_listener("b", "")]);
+    expect_arrival(&mut pair, &source, (&LISTENER, "l"), 20);
+}
+
+#[test]
+fn a_moving_listener_that_changes_again_gets_the_short_wait() {
+    let source = source(tcp_listener("a", ""));
+    let mut pair = connect(&source);
+    source.put([cluster("b"), tcp_listener("b", "")]);
+    pair.advance(secs(5));
+    source.put([tcp_listener("b", "edge")]);
+    expect_arrival(&mut pair, &source, (&LISTENER, "l"), 2);
+}
+
+#[test]
+fn streams_with_the_same_waiting_hosts_share_their_mix() {
+    let source = source(routes(&["a", "a"]));
+    let mut pairs = [connect(&source), connect(&source)];
+    source.put([cluster("b"), routes(&["b", "c"])]);
+    let [first, second] = pairs.each_mut().map(|pair| {
+        pair.drive();
+        pair.client.resources(&ROUTE)["r"].clone()
+    });
+    assert_eq!(first.body(), routes(&["a", "c"]).build().unwrap().body());
+    assert_eq!(first.identity(), second.identity());
+}
