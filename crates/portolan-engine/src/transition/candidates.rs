@@ -14,11 +14,12 @@ use super::changes::{ChangedTypes, TypeChange};
 use super::context::Context;
 use super::inputs::mark_changed_inputs;
 use super::new_clusters::NewClusters;
+use super::plan::Key;
 use super::preconditions::Preconditions;
 use super::units::{Obstacle, Unit, divide};
 
-/// The moving hosts by the names of their route configurations.
-pub(super) type HostsByRoutes = BTreeMap<Name, MovingHosts>;
+/// The moving hosts of each route configuration and discovered host.
+pub(super) type HostsByRoutes = BTreeMap<Key, MovingHosts>;
 
 /// A change of which at least one part may have to wait.
 pub(super) struct Candidates<'a> {

@@ -12,13 +12,14 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 
-use portolan_core::well_known::ROUTE;
+use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource};
 use portolan_references::pieces::{MovingHost, MovingHosts};
 
 use super::candidates::Candidates;
-use super::client_state::{ClientState, Status};
+use super::client_state::Status;
 use super::context::Context;
 use super::empty_clusters::is_failing;
 use super::plan::Key;
@@ -27,10 +28,10 @@ use super::waits::{EarlyEnd, LongClock, WaitEnd};
 use super::warming::AwaitedClusters;
 use crate::StepAsideReason::TimeLimit;
 
-/// The clock of each waiting host, by the names of its route configuration and of the host. The client has run the old version of each.
-pub(super) type HostClocks = BTreeMap<(Name, Name), LongClock>;
+/// The clock of each waiting host, by its resource and its name. The client has run the old version of each.
+pub(super) type HostClocks = BTreeMap<(Key, Name), LongClock>;
 
-/// A route configuration with the old version of some hosts.
+/// A route configuration with the old version of some hosts, or the old version of a discovered host.
 #[derive(Debug)]
 pub(super) struct Mix {
     /// The version that the client gets.
@@ -42,10 +43,10 @@ pub(super) struct Mix {
 /// The decisions about the moving hosts of one unit whose new clusters are not active.
 #[derive(Debug, Default)]
 pub(super) struct HostWaits {
-    /// By route configuration, the hosts that wait by themselves.
-    waiting: BTreeMap<Name, Vec<(Name, WaitEnd)>>,
-    /// By route configuration, the first host whose wait is over.
-    pub(super) ended: BTreeMap<Name, EarlyEnd>,
+    /// By resource, the hosts that wait by themselves.
+    waiting: BTreeMap<Key, Vec<(Name, WaitEnd)>>,
+    /// By resource, the first host whose wait is over.
+    pub(super) ended: BTreeMap<Key, EarlyEnd>,
     /// Why a host must not even wait with its unit.
     pub(super) obstacle: Option<Obstacle>,
     /// The clusters of the hosts that can only wait with their unit.
@@ -63,23 +64,21 @@ impl HostWaits {
         last_clocks: &HostClocks,
     ) -> Self {
         let mut waits = Self::default();
-        for (url, routes) in unit.keys() {
-            if *url != ROUTE {
-                continue;
-            }
-            let Some(moving) = candidates.moving_hosts.get(routes) else {
+        let open = LazyCell::new(|| OpenMembers::find(cx, candidates, unit));
+        for resource in unit.keys() {
+            let Some(moving) = candidates.moving_hosts.get(resource) else {
                 continue;
             };
             let search = HostSearch {
                 cx,
                 candidates,
                 unit,
-                routes,
+                resource,
                 moving,
-                evidence: RunEvidence::find(cx, candidates, unit, routes),
+                evidence: RunEvidence::find(cx, candidates, resource, &open),
             };
             for host in moving.hosts() {
-                let last_clock = last_clocks.get(&(routes.clone(), host.name.clone()));
+                let last_clock = last_clocks.get(&(resource.clone(), host.name.clone()));
                 search.decide(host, last_clock.copied(), &mut waits);
             }
         }
@@ -91,38 +90,35 @@ impl HostWaits {
         self.clocks
     }
 
-    /// The mix of a route configuration, if one of its hosts waits. Adds the clocks of these hosts to `clocks`.
+    /// The mix of a resource, if one of its hosts waits. Adds the clocks of these hosts to `clocks`.
     pub(super) fn take_mix(
         &mut self,
         cx: &Context<'_>,
         candidates: &Candidates<'_>,
-        (url, routes): &Key,
+        key @ (url, name): &Key,
         clocks: &mut HostClocks,
     ) -> Option<Mix> {
-        if *url != ROUTE {
-            return None;
-        }
-        let hosts = self.waiting.remove(routes)?;
-        let names = Vec::from_iter(hosts.iter().map(|(name, _)| name.clone()));
-        let old = candidates.old.lookup(url, routes).present()?;
-        let published = cx.target.lookup(url, routes).present()?;
+        let hosts = self.waiting.remove(key)?;
+        let names = Vec::from_iter(hosts.iter().map(|(host, _)| host.clone()));
+        let old = candidates.old.lookup(url, name).present()?;
+        let published = cx.target.lookup(url, name).present()?;
         let resource = candidates
             .moving_hosts
-            .get(routes)?
+            .get(key)?
             .mix(old, published, &names);
-        for name in names {
-            clocks.extend(self.clocks.remove_entry(&(routes.clone(), name)));
+        for host in names {
+            clocks.extend(self.clocks.remove_entry(&(key.clone(), host)));
         }
         Some(Mix { resource, hosts })
     }
 }
 
-/// The inputs of the decisions about one route configuration.
+/// The inputs of the decisions about one resource.
 struct HostSearch<'a> {
     cx: &'a Context<'a>,
     candidates: &'a Candidates<'a>,
     unit: &'a Unit,
-    routes: &'a Name,
+    resource: &'a Key,
     moving: &'a MovingHosts,
     evidence: RunEvidence,
 }
@@ -130,7 +126,7 @@ struct HostSearch<'a> {
 impl HostSearch<'_> {
     fn decide(&self, host: &MovingHost, last_clock: Option<LongClock>, waits: &mut HostWaits) {
         let cx = self.cx;
-        let clusters = self.candidates.new_clusters.of_host(self.routes, host);
+        let clusters = self.candidates.new_clusters.of_host(self.resource, host);
         // An added route has no old version that a wait without a limit could protect.
         let is_unlimited = clusters.has_nacked() && !host.adds_routes;
         let clock = LongClock::advance(last_clock, is_unlimited, cx.now);
@@ -147,16 +143,19 @@ impl HostSearch<'_> {
         if may_wait_alone || last_clock.is_some() {
             waits
                 .clocks
-                .insert((self.routes.clone(), host.name.clone()), clock);
+                .insert((self.resource.clone(), host.name.clone()), clock);
         }
         if obstacle.is_some() || end.at <= cx.now {
-            let why = obstacle.clone().unwrap_or(TimeLimit.into());
+            let why = obstacle.clone().unwrap_or_else(|| TimeLimit.into());
             if let Some(early_end) = clusters.end_early(why) {
-                waits.ended.entry(self.routes.clone()).or_insert(early_end);
+                waits
+                    .ended
+                    .entry(self.resource.clone())
+                    .or_insert(early_end);
             }
             waits.obstacle = waits.obstacle.take().or(obstacle);
         } else if may_wait_alone {
-            let waiting = waits.waiting.entry(self.routes.clone()).or_default();
+            let waiting = waits.waiting.entry(self.resource.clone()).or_default();
             waiting.push((host.name.clone(), end));
         } else {
             waits.clusters_of_unit.append(clusters);
@@ -179,12 +178,12 @@ impl HostSearch<'_> {
         match self.evidence {
             RunEvidence::NotSubscribed => false,
             RunEvidence::AllAcked => true,
-            RunEvidence::OnlyRoutesOpen if has_waited => true,
-            RunEvidence::OnlyRoutesOpen | RunEvidence::OthersOpen => {
+            RunEvidence::OnlyOwnOpen if has_waited => true,
+            RunEvidence::OnlyOwnOpen | RunEvidence::OthersOpen => {
                 let since_baseline = self
                     .candidates
                     .moving_hosts_since_baseline(self.cx)
-                    .get(self.routes);
+                    .get(self.resource);
                 let earlier = since_baseline.and_then(|moving| moving.get(&host.name));
                 earlier.is_some_and(|earlier| earlier.starts_like(host))
             }
@@ -203,47 +202,74 @@ impl HostSearch<'_> {
     }
 }
 
-/// What the client's answers show about the old versions of a unit's members. A member is *open* if its old version has no ACK.
+/// What the client's answers show about the old version of a resource with moving hosts. A member of its unit is *open* if its old
+/// version has no ACK.
 #[derive(Clone, Copy)]
 enum RunEvidence {
-    /// The stream has not delivered the route configuration.
+    /// The stream does not deliver the resource.
     NotSubscribed,
     AllAcked,
-    OnlyRoutesOpen,
+    /// The resource itself is open.
+    OnlyOwnOpen,
+    /// A member that may be above the resource is open.
     OthersOpen,
 }
 
 impl RunEvidence {
-    fn find(cx: &Context<'_>, candidates: &Candidates<'_>, unit: &Unit, routes: &Name) -> Self {
+    fn find(
+        cx: &Context<'_>,
+        candidates: &Candidates<'_>,
+        resource @ (url, name): &Key,
+        open: &OpenMembers,
+    ) -> Self {
+        let is_discovered = *url == VIRTUAL_HOST;
+        // A client can request a discovered host at any time, and the old version then works.
         if !cx
-            .requested(&ROUTE)
-            .is_some_and(|client| client.has(routes))
+            .requested(url)
+            .is_some_and(|client| is_discovered || client.has(name))
         {
-            return Self::NotSubscribed;
+            Self::NotSubscribed
+        } else if open.above_routes || (is_discovered && open.routes) {
+            Self::OthersOpen
+        } else if is_open(cx, candidates, resource) {
+            Self::OnlyOwnOpen
+        } else {
+            Self::AllAcked
         }
-        let mut evidence = Self::AllAcked;
-        for (url, name) in unit.keys() {
-            if let Some(client) = cx.requested(url)
-                && let Some(old) = candidates.old.lookup(url, name).present()
-                && is_open(client, old)
-            {
-                if *url != ROUTE {
-                    return Self::OthersOpen;
-                }
-                if name == routes {
-                    evidence = Self::OnlyRoutesOpen;
-                }
-            }
-        }
-        evidence
     }
 }
 
-fn is_open(client: &dyn ClientState, old: &Resource) -> bool {
+/// The kinds of open members in a unit.
+#[derive(Default)]
+struct OpenMembers {
+    routes: bool,
+    above_routes: bool,
+}
+
+impl OpenMembers {
+    fn find(cx: &Context<'_>, candidates: &Candidates<'_>, unit: &Unit) -> Self {
+        let mut open = Self::default();
+        for key @ (url, _) in unit.keys() {
+            if *url == ROUTE {
+                open.routes |= is_open(cx, candidates, key);
+            } else if *url != VIRTUAL_HOST {
+                open.above_routes |= is_open(cx, candidates, key);
+            }
+        }
+        open
+    }
+}
+
+fn is_open(cx: &Context<'_>, candidates: &Candidates<'_>, (url, name): &Key) -> bool {
+    let (Some(client), Some(old)) = (
+        cx.requested(url),
+        candidates.old.lookup(url, name).present(),
+    ) else {
+        return false;
+    };
     if !client.subscription().covers(old) {
         return false;
     }
-    let name = old.name();
     client.uses_previous(name)
         || !client.has_version(old)
         || client.status(name, None) != Status::Acked

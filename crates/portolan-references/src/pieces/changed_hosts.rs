@@ -10,7 +10,7 @@ use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 
 use super::{NEW, OLD, Piece, Pieces};
 use crate::moves::without_equal_ends;
-use crate::schema::{HOST_NAME, INLINE_HOSTS, ROUTES};
+use crate::schema::{DOMAINS, HOST_NAME, INLINE_HOSTS, ROUTES};
 use crate::wire;
 
 /// An added, changed or removed virtual host, inline or discovered.
@@ -20,8 +20,18 @@ pub(super) struct ChangedHost {
     pub(super) new: Option<Bytes>,
 }
 
+impl ChangedHost {
+    /// Whether both versions exist, and have the same domains.
+    pub(super) fn keeps_domains(&self) -> bool {
+        let (Some(old), Some(new)) = (&self.old, &self.new) else {
+            return false;
+        };
+        protobuf::repeated(old, DOMAINS.1).eq(protobuf::repeated(new, DOMAINS.1))
+    }
+}
+
 impl Pieces<'_> {
-    /// The changed hosts, including placeholders. Those of one route configuration are adjacent.
+    /// The changed hosts, including placeholders.
     pub(super) fn changed_hosts(&self) -> Vec<ChangedHost> {
         let bodies =
             |piece: &Piece| [OLD, NEW].map(|side| self.resource(side, piece).map(Resource::body));

@@ -1,14 +1,15 @@
 //! Finds the virtual hosts that can keep their old version while all other changes of their route configuration are sent.
 //!
 //! A host can do so if its [change](HostChange) is harmless to delay, and no request passes both the host and another change. Each
-//! request then meets one publication, although the route configuration is a *mix* of two.
+//! request then meets one publication, although the route configuration is a *mix* of two. A discovered host is a resource of its
+//! own, so its mix is simply its old version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use portolan_core::internal::{lock, protobuf};
 use portolan_core::well_known::{CLUSTER, VIRTUAL_HOST};
-use portolan_core::{Name, Reference, Resource};
+use portolan_core::{Name, Reference, Resource, TypeUrl};
 
 use super::alike::chooses;
 use super::changed_hosts::{ChangedHost, host_with_routes, name_of_host};
@@ -25,13 +26,13 @@ const STORED_MIXES: usize = 4;
 /// above the hosts rules out only one host per round.
 const MAX_ROUNDS: usize = 4;
 
-/// The hosts of one route configuration that can wait by themselves. Streams share this value.
+/// The hosts of one resource that can wait by themselves. Streams share this value.
 #[derive(Debug)]
 pub struct MovingHosts {
     /// Sorted by name, and not empty.
     hosts: Vec<MovingHost>,
     /// The backends of the filters that each request passes before its host.
-    filter_backends: BTreeSet<Piece>,
+    filter_backends: Arc<BTreeSet<Piece>>,
     /// The clusters to which the other changed hosts send requests.
     clusters_of_others: BTreeSet<Name>,
     /// The newest first.
@@ -102,6 +103,9 @@ impl MovingHosts {
     /// The `new` route configuration with the `old` version of the `waiting` hosts, whose names must be sorted.
     #[must_use]
     pub fn mix(&self, old: &Resource, new: &Resource, waiting: &[Name]) -> Resource {
+        if *new.type_url() == VIRTUAL_HOST {
+            return old.clone();
+        }
         let mut mixes = lock(&self.mixes);
         if let Some(known) = mixes.iter().find(|mix| mix.waiting == waiting) {
             return known.resource.as_ref().unwrap_or(old).clone();
@@ -136,18 +140,21 @@ impl MovingHosts {
 }
 
 impl Pieces<'_> {
-    /// The hosts that can wait by themselves, by the names of their route configurations.
+    /// The hosts that can wait by themselves, by the type and the name of their route configuration or discovered host.
     #[must_use]
-    pub fn moving_hosts(&self) -> Arc<BTreeMap<Name, MovingHosts>> {
+    pub fn moving_hosts(&self) -> Arc<BTreeMap<(TypeUrl, Name), MovingHosts>> {
         self.stored_effects(|| {
             let changed = self.changed_hosts();
+            let mut by_routes = BTreeMap::<_, Vec<_>>::new();
+            for host in &changed {
+                if let Some(routes) = self.container(&host.piece) {
+                    by_routes.entry(routes).or_default().push(host);
+                }
+            }
             let mut all = BTreeMap::new();
-            let is_same_resource =
-                |first: &ChangedHost, second: &ChangedHost| first.piece.key() == second.piece.key();
-            for hosts in changed.chunk_by(is_same_resource) {
-                let routes = hosts[0].piece.resource();
-                if let Some(moving) = self.moving_hosts_of(&routes, hosts) {
-                    all.insert(routes.name, moving);
+            for (routes, hosts) in by_routes {
+                if let Some(moving) = self.independent_hosts(&routes, &hosts) {
+                    self.group_by_resource(moving, &hosts, &mut all);
                 }
             }
             // A redirected request passes two hosts, of which one would be old and the other new.
@@ -162,7 +169,12 @@ impl Pieces<'_> {
         })
     }
 
-    fn moving_hosts_of(&self, routes: &Piece, changed: &[ChangedHost]) -> Option<MovingHosts> {
+    /// The moving hosts among the `changed` ones of a route configuration.
+    fn independent_hosts(
+        &self,
+        routes: &Piece,
+        changed: &[&ChangedHost],
+    ) -> Option<BTreeMap<Piece, MovingHost>> {
         let mut hosts = BTreeMap::new();
         for host in changed {
             if let Some(moving) = self.moving_host(host) {
@@ -173,7 +185,7 @@ impl Pieces<'_> {
             return None;
         }
         // The other searches ignore placeholders, but a host must not take over the requests that one has rejected.
-        let is_placeholder = |host: &ChangedHost| {
+        let is_placeholder = |host: &&ChangedHost| {
             host.piece
                 .member
                 .as_ref()
@@ -184,33 +196,57 @@ impl Pieces<'_> {
             hosts.retain(|piece, _| !exchanging.contains(piece));
         }
         self.retain_independent(&mut hosts)?;
+        Some(hosts)
+    }
 
-        let above = self.above(hosts.keys().next()?);
+    fn group_by_resource(
+        &self,
+        moving: BTreeMap<Piece, MovingHost>,
+        changed: &[&ChangedHost],
+        all: &mut BTreeMap<(TypeUrl, Name), MovingHosts>,
+    ) {
+        let Some(first) = moving.keys().next() else {
+            return;
+        };
+        // All hosts of a route configuration have the same filters above them.
+        let above = self.above(first);
         let filters = above
             .iter()
             .flat_map(|(stop, _)| self.filter_clusters(stop));
-        let filter_backends = self.old_backends(filters.collect());
-        let mut clusters_of_others = BTreeSet::new();
-        for host in changed {
-            if let Some(new) = &host.new
-                && !hosts.contains_key(&host.piece)
+        let filter_backends = Arc::new(self.old_backends(filters.collect()));
+        let others = Vec::from_iter(
+            changed
+                .iter()
+                .filter(|host| !moving.contains_key(&host.piece)),
+        );
+        for (piece, host) in moving {
+            let of_resource = all.entry(piece.key()).or_insert_with(|| MovingHosts {
+                hosts: Vec::new(),
+                filter_backends: Arc::clone(&filter_backends),
+                clusters_of_others: BTreeSet::new(),
+                mixes: Mutex::default(),
+            });
+            of_resource.hosts.push(host);
+        }
+        for other in others {
+            if let Some(of_resource) = all.get_mut(&other.piece.key())
+                && let Some(new) = &other.new
             {
-                clusters_of_others.extend(self.clusters_of_host(new));
+                of_resource
+                    .clusters_of_others
+                    .extend(self.clusters_of_host(new));
             }
         }
-        Some(MovingHosts {
-            hosts: hosts.into_values().collect(),
-            filter_backends,
-            clusters_of_others,
-            mixes: Mutex::default(),
-        })
     }
 
     /// Returns `None` unless the host's own change lets it wait, and brings a new cluster.
     fn moving_host(&self, host: &ChangedHost) -> Option<MovingHost> {
-        let name = host.piece.member.as_ref()?;
         let old = host.old.as_ref()?;
         let change = HostChange::between(old, host.new.as_ref()?)?;
+        let is_discovered = host.piece.member.is_none();
+        if is_discovered && change.adds_routes {
+            return None;
+        }
         let mut new_clusters = BTreeSet::new();
         let mut shifts = Vec::new();
         for route in change.routes {
@@ -233,7 +269,12 @@ impl Pieces<'_> {
         let of_settings = self.references_in_host(&change.settings.into());
         references.extend(of_settings.into_iter().filter(Reference::is_needed));
         Some(MovingHost {
-            name: name.clone(),
+            name: host
+                .piece
+                .member
+                .as_ref()
+                .unwrap_or(&host.piece.name)
+                .clone(),
             adds_routes: change.adds_routes,
             new_clusters,
             shifts,

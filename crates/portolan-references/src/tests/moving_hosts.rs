@@ -185,7 +185,10 @@ fn a_host_depends_on_the_backends_of_its_changed_routes_and_of_the_filters_above
         )
     });
     let moving = Pieces::new(&old, &new, &EnvoyReferences).moving_hosts();
-    let (hosts, web) = (&moving["r"], &moving["r"].hosts()[0]);
+    let (hosts, web) = (
+        &moving[&(ROUTE, "r".into())],
+        &moving[&(ROUTE, "r".into())].hosts()[0],
+    );
     for url in [CLUSTER, ENDPOINT] {
         let depends_on = |name: &&str| hosts.depends_on(web, &Piece::whole(&url, *name));
         let found = Vec::from_iter(["blog", "c", "new", "old"].into_iter().filter(depends_on));
@@ -208,7 +211,7 @@ fn a_mix_has_the_old_version_of_the_waiting_hosts_and_is_shared() {
     let moving = Pieces::new(&old, &new, &EnvoyReferences).moving_hosts();
     let [before, after] =
         [&old, &new].map(|snapshot| snapshot.lookup(&ROUTE, "r").present().unwrap());
-    let mix = || moving["r"].mix(before, after, &[Name::from("web")]);
+    let mix = || moving[&(ROUTE, "r".into())].mix(before, after, &[Name::from("web")]);
     assert_eq!(mix().body(), body(&ROUTE, &routes("old", "new", BLOCK)));
     assert_eq!(mix().identity(), mix().identity());
 }

@@ -1,6 +1,6 @@
-//! Long waits that depend on fields of Envoy's messages: the time of a health check, and the pure move of a listener.
+//! Long waits that depend on fields of Envoy's messages: the time of a health check, and the pure move of a listener or discovered host.
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Resource, ResourceBuilder, TypeUrl};
 use portolan_engine::SessionConfig;
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource};
@@ -147,4 +147,57 @@ fn streams_with_the_same_waiting_hosts_share_their_mix() {
     });
     assert_eq!(first.body(), routes(&["a", "c"]).build().unwrap().body());
     assert_eq!(first.identity(), second.identity());
+}
+
+/// A host that `discovering_routes` selects. Without a cluster, it blocks all requests.
+fn discovered_host(domain: &str, cluster: Option<&str>) -> ResourceBuilder {
+    let name = format!("r/{domain}");
+    let action = match cluster {
+        Some(cluster) => field(2, field(1, cluster)),
+        None => field(7, integer(1, 403)),
+    };
+    let route = [field(1, field(1, "/")), action].concat();
+    let body = [field(1, &name), field(2, domain), field(3, route)].concat();
+    Resource::builder(VIRTUAL_HOST, name, body)
+}
+
+fn discovering_routes() -> ResourceBuilder {
+    let vhds = field(9, field(1, field(3, "")));
+    Resource::builder(ROUTE, "r", [field(1, "r"), vhds].concat())
+}
+
+fn with_discovered_hosts() -> (TestSource, Pair<PlainClient>) {
+    let source = source(discovering_routes());
+    source.put([
+        discovered_host("*", Some("a")),
+        discovered_host("blog", Some("c")),
+    ]);
+    let mut pair = connect(&source);
+    pair.client.subscribe(&VIRTUAL_HOST, ["r/*", "r/blog"]);
+    pair.drive();
+    (source, pair)
+}
+
+#[test]
+fn a_discovered_host_waits_by_itself_beside_the_block_of_another_one() {
+    let (source, mut pair) = with_discovered_hosts();
+    source.put([cluster("b"), discovered_host("*", Some("b"))]);
+    pair.advance(secs(5));
+    source.put([discovered_host("blog", None)]);
+    pair.drive();
+    let blocked = discovered_host("blog", None).build().unwrap();
+    assert_eq!(
+        pair.client.resources(&VIRTUAL_HOST)["r/blog"].body(),
+        blocked.body()
+    );
+    expect_arrival(&mut pair, &source, (&VIRTUAL_HOST, "r/*"), 15);
+}
+
+#[test]
+fn a_discovered_host_that_takes_over_requests_gets_the_short_wait() {
+    let (source, mut pair) = with_discovered_hosts();
+    source.put([cluster("b"), discovered_host("*", Some("b"))]);
+    pair.advance(secs(5));
+    source.remove(&VIRTUAL_HOST, ["r/blog"]);
+    expect_arrival(&mut pair, &source, (&VIRTUAL_HOST, "r/*"), 2);
 }
