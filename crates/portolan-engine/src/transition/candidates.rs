@@ -1,35 +1,31 @@
 //! Collects the facts by which one plan decides which units and hosts wait.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
 use portolan_core::{Name, Snapshot};
-use portolan_references::pieces::{MovingHosts, Pieces};
+use portolan_references::pieces::Pieces;
 
 use super::backends::ReplacedBackends;
 use super::baseline::Baseline;
 use super::changes::{ChangedTypes, TypeChange};
 use super::context::Context;
 use super::inputs::mark_changed_inputs;
-use super::new_clusters::NewClusters;
-use super::plan::Key;
+use super::new_clusters::{HostsByResource, NewClusters};
 use super::preconditions::Preconditions;
 use super::units::{Obstacle, Unit, divide};
-
-/// The moving hosts of each route configuration and discovered host.
-pub(super) type HostsByRoutes = BTreeMap<Key, MovingHosts>;
 
 /// A change of which at least one part may have to wait.
 pub(super) struct Candidates<'a> {
     pub(super) new_clusters: NewClusters,
     /// The publication without the changes.
     pub(super) old: &'a Snapshot,
-    pub(super) moving_hosts: Arc<HostsByRoutes>,
+    pub(super) moving_hosts: Arc<HostsByResource>,
     pub(super) replaced: ReplacedBackends,
     baseline: &'a Baseline,
-    since_baseline: OnceCell<Arc<HostsByRoutes>>,
+    since_baseline: OnceCell<Arc<HostsByResource>>,
 }
 
 /// The comparison of the last permitted snapshot with the publication.
@@ -48,7 +44,7 @@ impl<'a> Candidates<'a> {
         old: &'a Snapshot,
         baseline: &'a Baseline,
         new_clusters: NewClusters,
-        moving_hosts: Arc<HostsByRoutes>,
+        moving_hosts: Arc<HostsByResource>,
     ) -> Self {
         Self {
             new_clusters,
@@ -101,7 +97,7 @@ impl<'a> Candidates<'a> {
     }
 
     /// The hosts that could wait if the transition started from the last snapshot that the client has ACKed completely.
-    pub(super) fn moving_hosts_since_baseline(&self, cx: &Context<'_>) -> &HostsByRoutes {
+    pub(super) fn moving_hosts_since_baseline(&self, cx: &Context<'_>) -> &HostsByResource {
         self.since_baseline.get_or_init(|| {
             let Some(acked) = self.baseline.earlier_referrers(cx, self.old) else {
                 return Arc::default();

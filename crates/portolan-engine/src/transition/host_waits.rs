@@ -14,8 +14,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
 
+use portolan_core::Name;
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
-use portolan_core::{Name, Resource};
 use portolan_references::pieces::{MovingHost, MovingHosts};
 
 use super::candidates::Candidates;
@@ -24,21 +24,9 @@ use super::context::Context;
 use super::empty_clusters::is_failing;
 use super::plan::Key;
 use super::units::{Obstacle, Unit};
-use super::waits::{EarlyEnd, LongClock, WaitEnd};
+use super::waits::{EarlyEnd, HostClocks, LongClock, Mix, WaitEnd};
 use super::warming::AwaitedClusters;
 use crate::StepAsideReason::TimeLimit;
-
-/// The clock of each waiting host, by its resource and its name. The client has run the old version of each.
-pub(super) type HostClocks = BTreeMap<(Key, Name), LongClock>;
-
-/// A route configuration with the old version of some hosts, or the old version of a discovered host.
-#[derive(Debug)]
-pub(super) struct Mix {
-    /// The version that the client gets.
-    pub(super) resource: Resource,
-    /// The waiting hosts, sorted and not empty.
-    pub(super) hosts: Vec<(Name, WaitEnd)>,
-}
 
 /// The decisions about the moving hosts of one unit whose new clusters are not active.
 #[derive(Debug, Default)]

@@ -399,10 +399,8 @@ fn endpoints_do_not_wait_for_paced_clusters_and_listeners_but_routes_do() {
     pair.client.subscribe(&LISTENER, []);
     pair.client.subscribe(&ROUTE, ["r"]);
     pair.drive();
-    source.put([
-        fixture::static_cluster("a").revision(2),
-        fixture::listener("l", "r").revision(2),
-    ]);
+    let listener = fixture::listener("l", "r").revision(2);
+    source.put([fixture::static_cluster("a").revision(2), listener]);
     pair.drive();
     pair.skip();
 
