@@ -189,6 +189,7 @@ async fn a_rollout_neither_passes_with_a_mix_nor_ignores_its_nack() {
         gateway.run(5 * SECOND).await;
         let status = gateway.plane.steering().unwrap().status("edge").unwrap();
         assert_ne!(status.served, status.model);
+        assert_eq!(status.rollout.is_some(), passes);
 
         gateway.end_warming().await;
         gateway.run(30 * SECOND).await;
