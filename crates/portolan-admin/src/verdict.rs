@@ -229,7 +229,7 @@ impl NodeVerdict {
         Some(Self::waiting_for_source(since, ty, "SDS", &details))
     }
 
-    /// gRPC ACKs each response while it lacks a cluster or assignment, but applies none.
+    /// gRPC ACKs each response while it lacks a resource, but applies none.
     fn of_missing_resource(
         stream: &StreamStatus,
         ty: &TypeStatus,

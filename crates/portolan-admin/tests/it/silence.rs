@@ -67,18 +67,40 @@ async fn the_status_names_each_waiting_host_with_its_cluster() {
     assert_eq!(node["streams"][0]["types"][2]["delays"][0]["hosts"], hosts);
 }
 
+async fn grpc_client(bed: &Bed) -> Sotw {
+    let mut node = build::node("n", "edge");
+    node.user_agent_name = "gRPC Go".into();
+    let client = Sotw::open_as(bed.xds.ads(), node, &[]).await.unwrap();
+    client.reading_ahead()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_names_the_routes_that_a_grpc_client_lacks() {
+    let bed = Bed::new();
+    let listener = build::api_listener("l", &build::http_connection_manager("r"));
+    let other_routes = build::route_configuration("other", []);
+    bed.publish(
+        "edge",
+        vec![listener.to_resource(), other_routes.to_resource()],
+    );
+    let mut client = grpc_client(&bed).await;
+    client.subscribe(&LISTENER, &["l"]);
+    client.accept().await.unwrap();
+    client.subscribe(&ROUTE, &["r"]);
+    sleep(30 * SECOND).await;
+    assert_eq!(
+        reason(&bed).await,
+        "waits for the source of RDS r, which is not published, but the listener l needs it"
+    );
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_status_names_the_assignment_that_a_grpc_client_lacks() {
     let bed = Bed::new();
     let mut model = routed_to(["c", "c"]);
     model.push(build::eds_cluster("c").to_resource());
     bed.publish("edge", model);
-    let mut node = build::node("n", "edge");
-    node.user_agent_name = "gRPC Go".into();
-    let mut client = Sotw::open_as(bed.xds.ads(), node, &[])
-        .await
-        .unwrap()
-        .reading_ahead();
+    let mut client = grpc_client(&bed).await;
     for (url, name) in [(LISTENER, "l"), (ROUTE, "r"), (CLUSTER, "c")] {
         client.subscribe(&url, &[name]);
         client.accept().await.unwrap();

@@ -208,7 +208,7 @@ impl StreamStatus {
         self.progress.answers.missing_secrets()
     }
 
-    /// A cluster or assignment that a gRPC client needs, but that is not published.
+    /// A resource that a gRPC client needs, but that is not published.
     #[doc(hidden)]
     #[must_use]
     pub fn missing_resource(&self) -> Option<&MissingResource> {
@@ -247,7 +247,7 @@ impl StreamStatus {
     /// or its time limit ends, because the client may still NACK the response.
     ///
     /// The server expects requests only on ADS: the other types of a client that has reconnected, the listeners of a starting
-    /// Envoy, and the resources to which gRPC's new listeners, routes and clusters refer. A cluster or assignment that gRPC needs
+    /// Envoy, and the resources to which gRPC's new listeners, routes and clusters refer. A resource that gRPC needs
     /// counts without a time limit while it is not published.
     #[must_use]
     pub fn expected_request(&self) -> Option<&TypeUrl> {

@@ -1,5 +1,7 @@
 //! Long waits that depend on fields of Envoy's messages: the time of a health check, and the pure move of a listener or discovered host.
 
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Resource, ResourceBuilder, TypeUrl};
 use portolan_engine::SessionConfig;
