@@ -1,13 +1,22 @@
 //! Runs the HTTP handler of the guide on tracked translators.
 
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
 use axum::Router;
 use axum::routing::put;
+use portolan::build::SharedVirtualHost;
 use portolan::core::well_known::ROUTE;
-use portolan::tracked::{Reader, Tracked};
+use portolan::prelude::*;
+use portolan::tracked::{Answer, Part, Question, Reader, Table, Tables, Tracked};
+use portolan::translator::{Follower, Polled};
 use portolan_harness::Delta;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::JoinHandle;
 
 include!("snippets/put_site.rs");
+
+const SITES: Table<String> = Table::new("sites");
 
 /// The row of a site is its path prefix.
 const SITE: Part<SharedVirtualHost> = Part::new("site", |host, model, _| {
@@ -30,8 +39,77 @@ fn gateway(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), 
     Ok(())
 }
 
+#[derive(Clone, Default)]
+struct Database {
+    rows: Arc<Mutex<BTreeMap<String, String>>>,
+    locks: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
+}
+
+impl Database {
+    async fn lock(&self, host: &str) -> Result<OwnedMutexGuard<()>, StatusCode> {
+        let lock = Arc::clone(self.locks.lock().await.entry(host.to_owned()).or_default());
+        lock.try_lock_owned().or(Err(StatusCode::CONFLICT))
+    }
+
+    async fn replace(&self, host: &str, row: Option<&str>) -> Result<Option<String>, StatusCode> {
+        let mut rows = self.rows.lock().await;
+        Ok(match row {
+            Some(row) => rows.insert(host.to_owned(), row.to_owned()),
+            None => rows.remove(host),
+        })
+    }
+
+    async fn read(self) -> Result<Tables, Infallible> {
+        let mut model = Tables::new();
+        for (host, row) in self.rows.lock().await.iter() {
+            model.insert(SITES, host, row.clone());
+        }
+        Ok(model)
+    }
+}
+
+struct Replica {
+    plane: ControlPlane<Tables, String>,
+    _follower: Follower,
+}
+
+impl Replica {
+    async fn ask(&self, question: Question) -> Option<Answer> {
+        Some(self.plane.publisher().answer(SITE, &question).await)
+    }
+}
+
+/// An API that needs two proxies.
+async fn start(replicas: usize) -> Arc<Api> {
+    let mut api = Api {
+        database: Database::default(),
+        replicas: Vec::new(),
+        fleet: Fleet::at_least(2),
+    };
+    for _ in 0..replicas {
+        let plane = ControlPlane::builder(NodeCluster::default(), Tracked::new(gateway)).start();
+        let database = api.database.clone();
+        let source = Polled::every(Duration::from_secs(600), move || database.clone().read());
+        let follower = plane.publisher().follow("database", source);
+        follower.loaded().await;
+        api.replicas.push(Replica {
+            plane,
+            _follower: follower,
+        });
+    }
+    Arc::new(api)
+}
+
+/// The status code, and the row after the request.
+async fn call(api: &Arc<Api>, host: &str, body: &str) -> (u16, String) {
+    let reply = put_site(State(Arc::clone(api)), Path(host.into()), body.into()).await;
+    let row = api.database.rows.lock().await.get(host).cloned();
+    (reply.unwrap().0.as_u16(), row.unwrap_or_default())
+}
+
 /// A proxy that NACKs routes with the prefix `/rejected`, and does not answer those with `/ignored`.
-async fn proxy(plane: &ControlPlane<Tables, String>, id: &str) -> JoinHandle<()> {
+async fn proxy(replica: &Replica, id: &str) -> JoinHandle<()> {
+    let plane = &replica.plane;
     let client = Delta::open_as(plane.xds().ads(), build::node(id, "edge"), &[]).await;
     let mut client = client.unwrap().reading_ahead();
     client.subscribe(&ROUTE, &["routes"]);
@@ -53,32 +131,45 @@ async fn proxy(plane: &ControlPlane<Tables, String>, id: &str) -> JoinHandle<()>
 fn the_handler_matches_the_guide() {
     let page = include_str!("../../../docs/guide/tracked-translator.md");
     assert!(page.contains(include_str!("snippets/put_site.rs")));
-    let _routable: Router<Api> = Router::new().route("/sites/{host}", put(put_site));
+    let _routable: Router<Arc<Api>> = Router::new().route("/sites/{host}", put(put_site));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_handler_answers_200_only_for_a_change_that_enough_proxies_have_acked() {
-    let plane = ControlPlane::builder(NodeCluster::default(), Tracked::new(gateway)).start();
-    let api = Api {
-        publisher: plane.publisher().clone(),
-        site: SITE,
-    };
-    let put = async |body: &str| {
-        let answer = put_site(State(api.clone()), Path("shop".into()), body.into()).await;
-        answer.unwrap().0.as_u16()
-    };
-    assert_eq!(put("/no-proxy").await, 504);
-    let _first = proxy(&plane, "first").await;
-    assert_eq!(put("/one-proxy").await, 504);
-    let _second = proxy(&plane, "second").await;
-    for (body, code) in [
-        ("/valid", 200),
-        ("invalid", 422),
-        ("/rejected", 422),
-        ("/corrected", 200),
-        ("", 200),
-        ("/ignored", 504),
-    ] {
-        assert_eq!(put(body).await, code, "{body:?}");
+async fn the_handler_answers_200_only_with_enough_acks_and_undoes_a_rejected_edit() {
+    for replicas in [1, 2] {
+        let api = start(replicas).await;
+        assert_eq!(call(&api, "shop", "/no-proxy").await.0, 504);
+        let _first = proxy(&api.replicas[0], "first").await;
+        assert_eq!(call(&api, "shop", "/one-proxy").await.0, 504);
+        let _second = proxy(&api.replicas[replicas - 1], "second").await;
+        for (body, code, row) in [
+            ("/valid", 200, "/valid"),
+            ("invalid", 422, "/valid"),
+            ("/rejected", 422, "/valid"),
+            ("/corrected", 200, "/corrected"),
+            ("", 200, ""),
+            ("/ignored", 504, "/ignored"),
+        ] {
+            assert_eq!(
+                call(&api, "shop", body).await,
+                (code, row.to_owned()),
+                "{body:?}"
+            );
+        }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_edits_that_share_a_nack_get_409_and_block_no_later_one() {
+    let api = start(2).await;
+    assert_eq!(call(&api, "stays", "/stays").await.0, 504);
+    let _first = proxy(&api.replicas[0], "first").await;
+    let _second = proxy(&api.replicas[1], "second").await;
+    let both = tokio::join!(
+        call(&api, "shop", "/valid"),
+        call(&api, "blog", "/rejected")
+    );
+    assert_eq!(both, ((409, String::new()), (409, String::new())));
+    assert_eq!(call(&api, "shop", "/valid").await.0, 200);
+    assert_eq!(call(&api, "blog", "/rejected").await.0, 422);
 }

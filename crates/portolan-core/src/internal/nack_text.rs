@@ -18,6 +18,8 @@ use super::text::cut;
 const ENVOY_CLUSTERS: &str = "Error adding/updating cluster(s) ";
 const ENVOY_LISTENERS: &str = "Error adding/updating listener(s) ";
 const GRPC_C_CORE: &str = "xDS response validation errors: [";
+/// Each entry of the C core starts with this text, a number and a colon.
+const GRPC_INDEX: &str = "resource index ";
 
 /// Envoy cuts its messages at this number of bytes.
 const CUT_AT: usize = 4096;
@@ -27,6 +29,8 @@ const MAX_READ: usize = 2 * CUT_AT;
 /// The message of a NACK. Most messages list no resource, and the client may then have rejected the whole response.
 #[derive(Debug, Default)]
 pub struct NackText<'a> {
+    /// The text in front of the list.
+    head: &'static str,
     /// The entries, each of the form `<name>: <error>`.
     list: &'a str,
     /// The text before the first colon of each entry. An error that contains a separator adds a text that is no name.
@@ -50,16 +54,15 @@ impl<'a> NackText<'a> {
         };
         if let Some(list) = head.strip_prefix(ENVOY_CLUSTERS) {
             text.is_from_envoy = true;
-            text.add_entries(list, list.split(", "));
+            text.add_entries(ENVOY_CLUSTERS, list, list.split(", "));
         } else if let Some(list) = head.strip_prefix(ENVOY_LISTENERS) {
             text.is_from_envoy = true;
             let lines = list.split('\n').flat_map(|line| line.split("\\n"));
-            text.add_entries(list, lines);
+            text.add_entries(ENVOY_LISTENERS, list, lines);
         } else if let Some(list) = head.strip_prefix(GRPC_C_CORE) {
-            // Each entry follows `resource index <number>: `.
-            let numbered = list.split("resource index ");
+            let numbered = list.split(GRPC_INDEX);
             let entries = numbered.filter_map(|entry| Some(entry.split_once(": ")?.1));
-            text.add_entries(list, entries);
+            text.add_entries(GRPC_C_CORE, list, entries);
         }
         text
     }
@@ -82,7 +85,13 @@ impl<'a> NackText<'a> {
         self.is_from_reader
     }
 
-    fn add_entries(&mut self, list: &'a str, entries: impl Iterator<Item = &'a str>) {
+    fn add_entries(
+        &mut self,
+        head: &'static str,
+        list: &'a str,
+        entries: impl Iterator<Item = &'a str>,
+    ) {
+        self.head = head;
         self.list = list;
         for entry in entries {
             if let Some((name, _error)) = entry.split_once(": ") {
@@ -118,6 +127,51 @@ impl<'a> NackText<'a> {
         }
         self.names.contains(name)
     }
+
+    /// The message with only the entry of one resource. `None` if it has no other entries, or not this one.
+    ///
+    /// An error can contain the separator too. So the entry ends at a single word with a colon, or at a text that `is_name`.
+    #[must_use]
+    pub fn only_entry_of(&self, name: &str, is_name: impl Fn(&str) -> bool) -> Option<String> {
+        if self.names.len() < 2 {
+            return None;
+        }
+        let start = format!("{name}: ");
+        if self.head == GRPC_C_CORE {
+            let is_own = |entry: &&str| {
+                entry
+                    .split_once(": ")
+                    .is_some_and(|(_, rest)| rest.starts_with(&start))
+            };
+            let own = self.list.split(GRPC_INDEX).find(is_own)?;
+            return Some(format!(
+                "{GRPC_C_CORE}{GRPC_INDEX}{}",
+                own.trim_end_matches([';', ' '])
+            ));
+        }
+
+        let separator = match self.head {
+            ENVOY_CLUSTERS => ", ",
+            _ if self.list.contains('\n') => "\n",
+            _ => "\\n",
+        };
+        let mut own = if self.list.starts_with(&start) {
+            self.list
+        } else {
+            let before = self.list.find(&format!("{separator}{start}"))?;
+            &self.list[before + separator.len()..]
+        };
+        for (at, _) in own.match_indices(separator) {
+            let Some((text, _)) = own[at + separator.len()..].split_once(": ") else {
+                break;
+            };
+            if at >= start.len() && (!text.contains(' ') || is_name(text)) {
+                own = &own[..at];
+                break;
+            }
+        }
+        Some(format!("{}{}", self.head, own.trim_end_matches(separator)))
+    }
 }
 
 #[cfg(test)]
@@ -136,6 +190,34 @@ mod tests {
             assert_eq!(text.names, ["x", "out|80||y:z"].into(), "{message}");
             assert!(text.is_envoy_list() && text.is_complete());
         }
+    }
+
+    #[test]
+    fn the_entry_of_one_resource_has_no_text_of_the_others() {
+        let entry = |head: &str, list: &str, name| {
+            let message = format!("{head}{list}");
+            let own = NackText::read(&message).only_entry_of(name, |text| text == "my shop");
+            own.map(|own| own.strip_prefix(head).unwrap().to_owned())
+        };
+        let clusters = "xa: one, a: two, and more, my shop: three, b, c: four";
+        for (name, expected) in [
+            ("xa", "xa: one"),
+            ("a", "a: two, and more"),
+            ("b, c", "b, c: four"),
+        ] {
+            assert_eq!(entry(ENVOY_CLUSTERS, clusters, name).unwrap(), expected);
+        }
+        assert_eq!(entry(ENVOY_CLUSTERS, clusters, "other"), None);
+        assert_eq!(entry(ENVOY_CLUSTERS, "a: one", "a"), None);
+        for listeners in ["a: one\nb: two\n", "a: one\\nb: two\\n"] {
+            assert_eq!(entry(ENVOY_LISTENERS, listeners, "a").unwrap(), "a: one");
+            assert_eq!(entry(ENVOY_LISTENERS, listeners, "b").unwrap(), "b: two");
+        }
+        let grpc = "resource index 0: a: one; resource index 1: b: two]";
+        assert_eq!(
+            entry(GRPC_C_CORE, grpc, "a").unwrap(),
+            "resource index 0: a: one"
+        );
     }
 
     #[test]

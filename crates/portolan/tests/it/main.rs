@@ -38,6 +38,8 @@ mod tenants;
 mod testing;
 #[cfg(all(feature = "consistency", feature = "testing"))]
 mod tracked;
+#[cfg(feature = "steering")]
+mod verdicts;
 mod waiting;
 #[cfg(feature = "steering")]
 mod waiting_hosts;

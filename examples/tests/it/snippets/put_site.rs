@@ -1,43 +1,70 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use portolan::build::SharedVirtualHost;
-use portolan::prelude::*;
-use portolan::tracked::{Part, PartState, Table, Tables};
+use portolan::tracked::{Fleet, PartState, Verdict};
 
-const SITES: Table<String> = Table::new("sites");
-const MIN_PROXIES: usize = 2;
+const DEADLINE: Duration = Duration::from_secs(10);
 
-#[derive(Clone)]
+type Reply = Result<(StatusCode, String), StatusCode>;
+
 struct Api {
-    publisher: Publisher<Tables, String>,
-    site: Part<SharedVirtualHost>,
+    database: Database,
+    /// All replicas, including this one.
+    replicas: Vec<Replica>,
+    /// For example `Fleet::at_least(2)`.
+    fleet: Fleet,
 }
 
 /// `PUT /sites/{host}`. An empty body deletes the site.
-async fn put_site(
-    State(api): State<Api>,
-    Path(host): Path<String>,
-    body: String,
-) -> Result<(StatusCode, String), StatusCode> {
-    let is_deletion = body.is_empty();
-    let queued = api.publisher.queue_edit(Change::config(), |model| {
-        if is_deletion {
-            model.remove(SITES, &host);
-        } else {
-            model.insert(SITES, &host, body);
+async fn put_site(State(api): State<Arc<Api>>, Path(host): Path<String>, body: String) -> Reply {
+    // The task completes an undo even if the client disconnects.
+    let edit = tokio::spawn(async move { edit_site(&api, &host, &body).await });
+    edit.await.or(Err(StatusCode::INTERNAL_SERVER_ERROR))?
+}
+
+async fn edit_site(api: &Api, host: &str, body: &str) -> Reply {
+    let row = (!body.is_empty()).then_some(body);
+    // With two edits of one row at a time, an undo could restore a rejected one.
+    let _lock = api.database.lock(host).await?;
+    let previous = api.database.replace(host, row).await?;
+    let verdict = ask_replicas(api, host).await;
+    let code = match verdict.state {
+        PartState::Live if row.is_some() => StatusCode::OK,
+        PartState::Unused if row.is_none() => StatusCode::OK,
+        PartState::Failed | PartState::Nacked => {
+            let is_undone = undo(api, host, previous.as_deref()).await?;
+            if is_undone || !verdict.is_partly_applied {
+                StatusCode::UNPROCESSABLE_ENTITY
+            } else {
+                StatusCode::GATEWAY_TIMEOUT
+            }
         }
-    });
-    queued.or(Err(StatusCode::SERVICE_UNAVAILABLE))?;
-    let verdict = api.publisher.wait_for_part(api.site, &host, Duration::from_secs(10));
-    let status = verdict.await.or(Err(StatusCode::SERVICE_UNAVAILABLE))?;
-    let code = match status.state() {
-        PartState::Live if !is_deletion && status.nodes >= MIN_PROXIES => StatusCode::OK,
-        PartState::Unused if is_deletion => StatusCode::OK,
-        PartState::Failed | PartState::Nacked => StatusCode::UNPROCESSABLE_ENTITY,
-        // The edit stays in the model, and can still become live.
+        PartState::Withheld if verdict.is_conflict => {
+            undo(api, host, previous.as_deref()).await?;
+            StatusCode::CONFLICT
+        }
+        // The edit stays in the database, and can still become live.
         _ => StatusCode::GATEWAY_TIMEOUT,
     };
-    Ok((code, status.to_string()))
+    Ok((code, verdict.to_string()))
+}
+
+/// Restores a row, and returns whether all proxies have it.
+async fn undo(api: &Api, host: &str, row: Option<&str>) -> Result<bool, StatusCode> {
+    api.database.replace(host, row).await?;
+    // A conflict ends when the other handlers have undone their edits too.
+    for _ in 0..5 {
+        let verdict = ask_replicas(api, host).await;
+        if !verdict.is_conflict {
+            return Ok(matches!(verdict.state, PartState::Live | PartState::Unused));
+        }
+    }
+    Ok(false)
+}
+
+async fn ask_replicas(api: &Api, host: &str) -> Verdict {
+    let (fleet, replicas) = (&api.fleet, &api.replicas);
+    fleet.verdict(host, replicas, DEADLINE, Replica::ask).await
 }

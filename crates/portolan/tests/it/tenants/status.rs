@@ -110,12 +110,15 @@ async fn a_nack_of_shared_routes_appears_only_at_the_host_that_caused_it() {
     edit(&gateway, |model| set_rule(model, "a/x", "/bad-a", "a", 1)).await;
     assert_eq!(gateway.status(HOST, "b"), ACKED);
     edit(&gateway, |model| set_rule(model, "b/x", "/x", "b", 1)).await;
-    edit(&gateway, |model| set_rule(model, "a/y", "/y", "a", 1)).await;
     let nacked = format!("{PENDING}; NACKed by 1: invalid /bad-a");
     assert_eq!(
         [gateway.status(HOST, "a"), gateway.status(RULE, "a/x")],
         [&*nacked; 2]
     );
+    // This edit could be a correction, and the equal message that of `b`.
+    edit(&gateway, |model| set_rule(model, "a/y", "/y", "a", 1)).await;
+    assert!(gateway.status(HOST, "a").contains("; withheld: "));
+    assert_eq!(gateway.status(RULE, "a/x"), nacked);
     assert_eq!(
         [gateway.status(RULE, "a/all"), gateway.status(RULE, "b/all")],
         [ACKED; 2]
