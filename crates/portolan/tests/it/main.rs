@@ -40,6 +40,8 @@ mod testing;
 mod tracked;
 #[cfg(feature = "store")]
 mod trust;
+#[cfg(feature = "steering")]
+mod verdicts;
 mod waiting;
 #[cfg(feature = "steering")]
 mod waiting_hosts;
