@@ -83,6 +83,22 @@ fn a_mistake_appears_only_in_the_status_of_its_tenant() {
     }
 }
 
+#[test]
+fn the_edit_of_a_host_that_fails_is_undone() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    let foreign = r#"{"domain": "blog.example", "rules": []}"#;
+    assert_eq!(gateway.call("PUT", "shop/hosts/www", foreign).0, 404);
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    assert_eq!(gateway.call("PUT", "shop/hosts/www", "{}").0, 400);
+    let (_, verdict) = gateway.call("PUT", "shop/hosts/www", foreign);
+    assert!(
+        verdict.contains("is not shop.example or below"),
+        "{verdict}"
+    );
+    assert_eq!(gateway.host("shop")["text"], "ACKed by 0 of 0 nodes");
+}
+
 /// The tenant `shop`, whose host has a certificate and these networks.
 fn shop_with_clients(clients: &[&str]) -> String {
     let issued = rcgen::generate_simple_self_signed(["*.shop.example".to_owned()]).unwrap();

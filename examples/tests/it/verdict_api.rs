@@ -42,6 +42,7 @@ fn gateway(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), 
 #[derive(Clone, Default)]
 struct Database {
     rows: Arc<Mutex<BTreeMap<String, String>>>,
+    fallbacks: Arc<Mutex<BTreeMap<String, Option<String>>>>,
     locks: Arc<Mutex<BTreeMap<String, Arc<Mutex<()>>>>>,
 }
 
@@ -51,12 +52,33 @@ impl Database {
         lock.try_lock_owned().or(Err(StatusCode::CONFLICT))
     }
 
-    async fn replace(&self, host: &str, row: Option<&str>) -> Result<Option<String>, StatusCode> {
+    async fn replace(&self, host: &str, row: Option<&str>) -> Option<String> {
         let mut rows = self.rows.lock().await;
-        Ok(match row {
+        match row {
             Some(row) => rows.insert(host.to_owned(), row.to_owned()),
             None => rows.remove(host),
-        })
+        }
+    }
+
+    async fn write(&self, host: &str, row: Option<&str>) -> Result<(), StatusCode> {
+        let former = self.replace(host, row).await;
+        if former.as_deref() != row {
+            self.fallbacks.lock().await.insert(host.to_owned(), former);
+        }
+        Ok(())
+    }
+
+    async fn forget_fallback(&self, host: &str) -> Result<(), StatusCode> {
+        self.fallbacks.lock().await.remove(host);
+        Ok(())
+    }
+
+    async fn restore_fallback(&self, host: &str) -> Result<(), StatusCode> {
+        let fallback = self.fallbacks.lock().await.remove(host);
+        if let Some(row) = fallback {
+            self.replace(host, row.as_deref()).await;
+        }
+        Ok(())
     }
 
     async fn read(self) -> Result<Tables, Infallible> {
@@ -114,6 +136,10 @@ async fn proxy(replica: &Replica, id: &str) -> JoinHandle<()> {
     let mut client = client.unwrap().reading_ahead();
     client.subscribe(&ROUTE, &["routes"]);
     client.accept().await.unwrap();
+    answer_routes(client)
+}
+
+fn answer_routes(mut client: Delta) -> JoinHandle<()> {
     tokio::spawn(async move {
         while let Ok(Some(response)) = client.responses.message().await {
             let routes = &response.resources[0].resource.as_ref().unwrap().value;
@@ -157,6 +183,21 @@ async fn the_handler_answers_200_only_with_enough_acks_and_undoes_a_rejected_edi
             );
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_edit_that_is_sent_again_after_a_504_can_still_be_undone() {
+    let api = start(1).await;
+    assert_eq!(call(&api, "shop", "/valid").await.0, 504);
+    assert_eq!(call(&api, "shop", "/rejected").await.0, 504);
+    let replica = &api.replicas[0].plane;
+    let client = Delta::open_as(replica.xds().ads(), build::node("first", "edge"), &[]).await;
+    let mut client = client.unwrap().reading_ahead();
+    client.subscribe(&ROUTE, &["routes"]);
+    let _first = answer_routes(client);
+    let (code, row) = call(&api, "shop", "/rejected").await;
+    assert_ne!(code, 200);
+    assert_eq!(row, "/valid");
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use std::{fmt, io};
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -34,6 +34,9 @@ struct Shape {
     /// The number of cuts so far, which a connection notices also after a short one.
     cuts: usize,
     is_cut: bool,
+    /// The number of moves so far, and the server of the last one.
+    moves: usize,
+    moved_to: Option<SocketAddr>,
     bytes_per_second: Option<u32>,
     /// Responses with this text wait.
     held: Option<&'static str>,
@@ -134,6 +137,13 @@ impl Forwarder {
         self.reopen().await
     }
 
+    /// Closes the connections of the clients, and forwards new ones to this server. The former server does not notice, as behind a
+    /// load balancer that has lost its state.
+    pub fn move_silently(&self, server: SocketAddr) {
+        self.shape
+            .send_modify(|shape| (shape.moves, shape.moved_to) = (shape.moves + 1, Some(server)));
+    }
+
     /// Stops forwarding silently, as if packets were dropped. The affected connections never recover.
     pub fn cut(&self) {
         self.shape
@@ -183,28 +193,45 @@ async fn accept(
     shape: watch::Sender<Shape>,
 ) -> io::Result<()> {
     client.set_nodelay(true)?;
-    let (cuts, mut changes) = (shape.borrow().cuts, shape.subscribe());
+    let (start, mut changes) = (*shape.borrow(), shape.subscribe());
+    let is_cut = |shape: &Shape| shape.is_cut || shape.cuts > start.cuts;
+    let mut connection = None;
     let forward = async {
+        let server = start.moved_to.unwrap_or(server);
         match tls {
-            Some(tls) => forward(tls.accept(&mut client).await?, server, &shape).await,
-            None => forward(&mut client, server, &shape).await,
+            Some(tls) => {
+                let client = tls.accept(&mut client).await?;
+                let server = connection.insert(TcpStream::connect(server).await?);
+                forward(client, server, &shape).await
+            }
+            None => {
+                let server = connection.insert(TcpStream::connect(server).await?);
+                forward(&mut client, server, &shape).await
+            }
         }
     };
     tokio::select! {
         biased;
-        _ = changes.wait_for(|shape| shape.is_cut || shape.cuts > cuts) => {}
+        _ = changes.wait_for(|shape| is_cut(shape) || shape.moves > start.moves) => {}
         result = forward => return result,
     }
-    // The client must not notice a cut, so its socket stays open.
-    pending().await
+    if is_cut(&shape.borrow()) {
+        drop(connection);
+        // The client must not notice a cut, so its socket stays open.
+        return pending().await;
+    }
+    drop(client);
+    match connection {
+        Some(mut server) => copy(&mut server, &mut sink()).await.map(drop),
+        None => Ok(()),
+    }
 }
 
 async fn forward(
     client: impl AsyncRead + AsyncWrite,
-    server: SocketAddr,
+    server: &mut TcpStream,
     shape: &watch::Sender<Shape>,
 ) -> io::Result<()> {
-    let mut server = TcpStream::connect(server).await?;
     server.set_nodelay(true)?;
     let (mut requests, mut to_client) = split(client);
     let (mut responses, mut to_server) = server.split();

@@ -1,14 +1,10 @@
-//! The API of the tenants: `PUT`, `GET` and `DELETE` on `/tenants/NAME`, and `GET` on `/tenants/NAME/hosts/HOST`. A directory
-//! stands for your database.
+//! The API of the tenants: `PUT`, `GET` and `DELETE` on `/tenants/NAME` and on `/tenants/NAME/hosts/HOST`.
 //!
 //! The API does not authenticate tenants, so it only listens on the loopback interface.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -20,57 +16,59 @@ use portolan::core::{Lookup, TypeUrl};
 use portolan::prelude::*;
 use portolan::tracked::{Part, PartStatus, Table, Tables};
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
-use tokio::task::block_in_place;
 
 use crate::GROUP;
-use crate::model::{ADDRESSES, CERTIFICATES, HEALTH_CHECKS, HOSTS, Tenant, names};
+use crate::database::{Database, LockedTenant};
+use crate::host_edit::HostEdit;
+use crate::model::{ADDRESSES, CERTIFICATES, HEALTH_CHECKS, HOSTS, Host, Tenant, names};
+use crate::replicas::{DEADLINE, Replicas};
 use crate::translate::{BACKEND, CERTIFICATE, ENDPOINTS, HOST};
-
-/// The longest wait for the verdict on a host.
-const DEADLINE: Duration = Duration::from_secs(10);
 
 type Reply<T> = Result<T, (StatusCode, String)>;
 
 pub(crate) struct Api {
     publisher: Publisher<Tables, String>,
     snapshots: SnapshotCacheWriter<String>,
-    /// The lock gives the files and the model the same order of changes.
-    directory: Mutex<PathBuf>,
+    database: Database,
+    replicas: Replicas,
 }
 
 impl Api {
-    /// Publishes the stored tenants in one edit, because the first model must be complete.
-    pub(crate) fn open(
+    pub(crate) fn new(
         plane: &ControlPlane<Tables, String>,
-        directory: PathBuf,
-    ) -> Result<Self, BoxError> {
-        fs::create_dir_all(&directory)?;
-        let mut stored = Tables::new();
-        for entry in fs::read_dir(&directory)? {
-            let path = entry?.path();
-            let file = path.file_name().and_then(|name| name.to_str());
-            if let Some(name) = file.and_then(|name| name.strip_suffix(".json")) {
-                let tenant = serde_json::from_slice::<Tenant>(&fs::read(&path)?);
-                let tenant = tenant.map_err(|error| format!("{}: {error}", path.display()))?;
-                tenant.write(name, &mut stored);
-            }
-        }
-        let publisher = plane.publisher().clone();
-        publisher.queue_edit(Change::config(), |model| *model = stored)?;
-        Ok(Self {
-            publisher,
+        database: Database,
+        replicas: Replicas,
+    ) -> Self {
+        Self {
+            publisher: plane.publisher().clone(),
             snapshots: plane.snapshots().clone(),
-            directory: Mutex::new(directory),
-        })
+            database,
+            replicas,
+        }
     }
 
     pub(crate) fn routes(self) -> Router {
         let tenant = get(status).put(put).delete(delete);
+        let host = get(host_status).put(put_host).delete(delete_host);
         Router::new()
             .route("/tenants/{name}", tenant)
-            .route("/tenants/{name}/hosts/{host}", get(verdict))
+            .route("/tenants/{name}/hosts/{host}", host)
             .with_state(Arc::new(self))
+    }
+
+    async fn lock_existing(&self, name: &str) -> Reply<LockedTenant> {
+        check_name(name)?;
+        let tenant = self.database.lock(name).await.map_err(failed)?;
+        if !tenant.exists().map_err(failed)? {
+            return Err((StatusCode::NOT_FOUND, "there is no such tenant".to_owned()));
+        }
+        Ok(tenant)
+    }
+
+    /// Publishes a write before the next poll, without waiting for it.
+    fn read_soon(&self) {
+        let publisher = self.publisher.clone();
+        tokio::spawn(async move { publisher.read_sources().await });
     }
 
     /// The status of each object that a tenant has in this table. Its part adds a resource of the type `adds` that is named like its key.
@@ -110,35 +108,61 @@ async fn put(
     body: String,
 ) -> Reply<StatusCode> {
     let tenant: Tenant = serde_json::from_str(&body).map_err(invalid)?;
-    let directory = api.directory.lock().await;
-    let (file, next) = (directory.join(file_name(&name)?), directory.join("next"));
-    block_in_place(|| fs::write(&next, body).and_then(|()| fs::rename(next, file)))
-        .map_err(failed)?;
-    let edit = |model: &mut Tables| tenant.write(&name, model);
-    api.publisher
-        .queue_edit(Change::config(), edit)
-        .map_err(failed)?;
+    check_name(&name)?;
+    let locked = api.database.lock(&name).await.map_err(failed)?;
+    locked.replace(Some(&tenant)).map_err(failed)?;
+    api.read_soon();
     Ok(StatusCode::ACCEPTED)
 }
 
 async fn delete(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Reply<StatusCode> {
-    let directory = api.directory.lock().await;
-    let file = directory.join(file_name(&name)?);
-    if !file.exists() {
-        return Err((StatusCode::NOT_FOUND, "there is no such tenant".to_owned()));
-    }
-    block_in_place(|| fs::remove_file(file)).map_err(failed)?;
-    // If this tenant has most of the clusters, the guard would take the model for incomplete, and deny it for all tenants.
-    let change = Change::config().allow_mass_deletion();
-    let edit = |model: &mut Tables| Tenant::default().write(&name, model);
-    api.publisher.queue_edit(change, edit).map_err(failed)?;
+    let locked = api.lock_existing(&name).await?;
+    locked.replace(None).map_err(failed)?;
+    api.read_soon();
     Ok(StatusCode::ACCEPTED)
 }
 
+/// Answers with the verdict of all proxies. The backends and the certificate of the host must be in the tenant's document.
+async fn put_host(
+    State(api): State<Arc<Api>>,
+    Path((tenant, name)): Path<(String, String)>,
+    body: String,
+) -> Reply<(StatusCode, String)> {
+    let host = serde_json::from_str(&body).map_err(invalid)?;
+    edit_host(api, tenant, name, Some(host)).await
+}
+
+async fn delete_host(
+    State(api): State<Arc<Api>>,
+    Path((tenant, name)): Path<(String, String)>,
+) -> Reply<(StatusCode, String)> {
+    edit_host(api, tenant, name, None).await
+}
+
+async fn edit_host(
+    api: Arc<Api>,
+    tenant: String,
+    name: String,
+    host: Option<Host>,
+) -> Reply<(StatusCode, String)> {
+    let locked = api.lock_existing(&tenant).await?;
+    // The task completes an undo even if the client disconnects.
+    let task = tokio::spawn(async move {
+        let edit = HostEdit {
+            tenant: locked,
+            name: &name,
+            key: format!("{tenant}/{name}"),
+            replicas: &api.replicas,
+        };
+        edit.run(host).await
+    });
+    task.await.map_err(failed)?.map_err(failed)
+}
+
 async fn status(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Reply<String> {
-    file_name(&name)?;
+    check_name(&name)?;
     // Without this, the status could describe the document before the last `PUT`.
-    api.publisher.flush().await.map_err(failed)?;
+    api.publisher.read_sources().await.map_err(failed)?;
     let status = json!({
         "hosts": api.statuses(&name, HOSTS, HOST, None),
         "backends": api.statuses(&name, HEALTH_CHECKS, BACKEND, Some(&CLUSTER)),
@@ -148,12 +172,14 @@ async fn status(State(api): State<Arc<Api>>, Path(name): Path<String>) -> Reply<
     Ok(format!("{status:#}\n"))
 }
 
-/// Waits until the last change of a host is live, has failed or is NACKed. A deleted or unknown host is `unused`.
-async fn verdict(
+/// Waits until the last change of a host is live, has failed or is NACKed by a proxy of this replica. A deleted or unknown host is
+/// `unused`.
+async fn host_status(
     State(api): State<Arc<Api>>,
     Path((name, host)): Path<(String, String)>,
 ) -> Reply<String> {
-    file_name(&name)?;
+    check_name(&name)?;
+    api.publisher.read_sources().await.map_err(failed)?;
     let key = format!("{name}/{host}");
     let status = api.publisher.wait_for_part(HOST, &key, DEADLINE).await;
     let status = status.map_err(failed)?;
@@ -178,15 +204,15 @@ fn describe(status: &PartStatus, is_kept: bool) -> Value {
     })
 }
 
-/// The name of a tenant is also part of keys and domains, so it must be a DNS label.
-fn file_name(tenant: &str) -> Reply<String> {
+/// The name of a tenant is also part of keys, domains and file names, so it must be a DNS label.
+fn check_name(tenant: &str) -> Reply<()> {
     let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-    if tenant.len() > 63 || !tenant.bytes().all(is_allowed) {
+    if !(1..=63).contains(&tenant.len()) || !tenant.bytes().all(is_allowed) {
         return Err(invalid(
             "a name has at most 63 of the characters a-z, 0-9 and -",
         ));
     }
-    Ok(format!("{tenant}.json"))
+    Ok(())
 }
 
 fn invalid(error: impl Display) -> (StatusCode, String) {

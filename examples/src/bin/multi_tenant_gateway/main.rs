@@ -10,8 +10,11 @@
 //! `docs/guide/multi-tenant-gateway.md` explains the parts. `cargo xtask day` runs this program with four Envoys.
 
 mod api;
+mod database;
+mod host_edit;
 mod metrics;
 mod model;
+mod replicas;
 mod translate;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -24,19 +27,24 @@ use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;
 use portolan::server::{SafeTimes, Transitions};
 use portolan::steering::{DiskStore, RolloutPlan, Steering, Step};
-use portolan::tracked::Tables;
+use portolan::tracked::{Fleet, Tables};
 use tokio::net::TcpListener;
 
 use crate::api::Api;
+use crate::database::Database;
 use crate::model::Settings;
+use crate::replicas::Replicas;
 
 /// The `cluster` in the bootstrap of the proxies.
 const GROUP: &str = "edge";
 
 #[derive(Debug, Parser)]
 struct Args {
-    /// A directory with the file `token`. It also gets the tenants and the store.
+    /// A directory with the file `token`. It also gets the store, so each replica needs its own.
     state: PathBuf,
+    /// The directory of the tenants, which all replicas share. Default: `tenants` in the state.
+    #[arg(long)]
+    tenants: Option<PathBuf>,
     /// The address for xDS.
     #[arg(long, default_value = "127.0.0.1:18000")]
     xds: SocketAddr,
@@ -46,6 +54,15 @@ struct Args {
     /// The local port for the API of the tenants.
     #[arg(long, default_value_t = 18003)]
     api: u16,
+    /// The local port for the questions of the replicas. Default: any free one.
+    #[arg(long, default_value_t = 0)]
+    questions: u16,
+    /// The address at which another replica answers questions. Can be given several times.
+    #[arg(long)]
+    replica: Vec<SocketAddr>,
+    /// The number of proxies that must have the edit of a host, besides each connected one.
+    #[arg(long, default_value_t = 1)]
+    min_nodes: usize,
     /// The local port for Prometheus metrics.
     #[arg(long)]
     metrics: Option<u16>,
@@ -85,7 +102,18 @@ async fn main() -> Result<(), BoxError> {
         }
     });
 
-    let api = Api::open(&plane, args.state.join("tenants"))?;
+    let tenants = args.tenants.unwrap_or_else(|| args.state.join("tenants"));
+    let database = Database::open(tenants)?;
+    let _follower = database.follow(plane.publisher());
+
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.questions)).await?;
+    let mut addresses = args.replica;
+    addresses.push(listener.local_addr()?);
+    let questions = replicas::routes(plane.publisher().clone());
+    tokio::spawn(axum::serve(listener, questions).into_future());
+
+    let replicas = Replicas::new(addresses, Fleet::at_least(args.min_nodes));
+    let api = Api::new(&plane, database, replicas);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, args.api)).await?;
     println!("the API is at {}", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, api.routes()).into_future());

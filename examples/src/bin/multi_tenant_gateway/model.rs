@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use portolan::tracked::{Table, Tables};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 // Each key is `tenant/name`. The translator resolves names below the tenant, so a reference cannot reach another one.
 pub(crate) const HOSTS: Table<Host> = Table::new("hosts");
@@ -29,7 +29,7 @@ pub(crate) struct Settings {
 }
 
 /// All objects of one tenant, by their names.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Tenant {
     hosts: BTreeMap<String, Host>,
@@ -37,7 +37,7 @@ pub(crate) struct Tenant {
     certificates: BTreeMap<String, Certificate>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Host {
     pub(crate) domain: String,
@@ -51,7 +51,7 @@ pub(crate) struct Host {
     pub(crate) rules: Vec<Rule>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Rule {
     pub(crate) path: PathMatch,
@@ -61,7 +61,7 @@ pub(crate) struct Rule {
     pub(crate) headers: BTreeMap<String, String>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PathMatch {
     /// Whole segments: `/api` matches `/api/users`, but not `/apis`.
@@ -70,7 +70,7 @@ pub(crate) enum PathMatch {
     Regex(String),
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Action {
     /// To the backend with this name.
@@ -78,14 +78,14 @@ pub(crate) enum Action {
     Deny,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 struct Backend {
     endpoints: Vec<SocketAddr>,
     health_check: Option<HealthCheck>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HealthCheck {
     pub(crate) path: String,
@@ -93,7 +93,7 @@ pub(crate) struct HealthCheck {
 }
 
 /// Both fields are PEM.
-#[derive(Deserialize, PartialEq)]
+#[derive(Clone, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Certificate {
     pub(crate) chain: String,
@@ -101,6 +101,18 @@ pub(crate) struct Certificate {
 }
 
 impl Tenant {
+    pub(crate) fn host_count(&self) -> usize {
+        self.hosts.len()
+    }
+
+    /// Inserts a host, or removes it for `None`. Returns the former one.
+    pub(crate) fn replace_host(&mut self, name: &str, host: Option<Host>) -> Option<Host> {
+        match host {
+            Some(host) => self.hosts.insert(name.to_owned(), host),
+            None => self.hosts.remove(name),
+        }
+    }
+
     /// Replaces the objects of the tenant `name`. Only the parts that read a changed object run again.
     pub(crate) fn write(self, name: &str, model: &mut Tables) {
         // Endpoints have their own table, because they change most often.

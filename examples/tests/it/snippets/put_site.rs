@@ -28,13 +28,13 @@ async fn edit_site(api: &Api, host: &str, body: &str) -> Reply {
     let row = (!body.is_empty()).then_some(body);
     // With two edits of one row at a time, an undo could restore a rejected one.
     let _lock = api.database.lock(host).await?;
-    let previous = api.database.replace(host, row).await?;
+    api.database.write(host, row).await?;
     let verdict = ask_replicas(api, host).await;
     let code = match verdict.state {
-        PartState::Live if row.is_some() => StatusCode::OK,
-        PartState::Unused if row.is_none() => StatusCode::OK,
+        PartState::Live if row.is_some() => confirm(api, host).await?,
+        PartState::Unused if row.is_none() => confirm(api, host).await?,
         PartState::Failed | PartState::Nacked => {
-            let is_undone = undo(api, host, previous.as_deref()).await?;
+            let is_undone = undo(api, host).await?;
             if is_undone || !verdict.is_partly_applied {
                 StatusCode::UNPROCESSABLE_ENTITY
             } else {
@@ -42,7 +42,7 @@ async fn edit_site(api: &Api, host: &str, body: &str) -> Reply {
             }
         }
         PartState::Withheld if verdict.is_conflict => {
-            undo(api, host, previous.as_deref()).await?;
+            undo(api, host).await?;
             StatusCode::CONFLICT
         }
         // The edit stays in the database, and can still become live.
@@ -51,9 +51,14 @@ async fn edit_site(api: &Api, host: &str, body: &str) -> Reply {
     Ok((code, verdict.to_string()))
 }
 
-/// Restores a row, and returns whether all proxies have it.
-async fn undo(api: &Api, host: &str, row: Option<&str>) -> Result<bool, StatusCode> {
-    api.database.replace(host, row).await?;
+async fn confirm(api: &Api, host: &str) -> Result<StatusCode, StatusCode> {
+    api.database.forget_fallback(host).await?;
+    Ok(StatusCode::OK)
+}
+
+/// Restores the former row, and returns whether all proxies have it.
+async fn undo(api: &Api, host: &str) -> Result<bool, StatusCode> {
+    api.database.restore_fallback(host).await?;
     // A conflict ends when the other handlers have undone their edits too.
     for _ in 0..5 {
         let verdict = ask_replicas(api, host).await;

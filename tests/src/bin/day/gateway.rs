@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use portolan_tests::{TestError, ensure, eventually, free_address, send};
+use portolan_tests::{Reply, TestError, ensure, eventually, free_address, send};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -54,6 +54,16 @@ impl Gateway {
         setting: Setting,
         tenants: Vec<(String, Value)>,
     ) -> Result<Self, TestError> {
+        Self::start_with(program, setting, tenants, &[]).await
+    }
+
+    /// Like [`start`](Self::start), with further arguments of the program.
+    pub(crate) async fn start_with(
+        program: &Path,
+        setting: Setting,
+        tenants: Vec<(String, Value)>,
+        arguments: &[String],
+    ) -> Result<Self, TestError> {
         let directory = TempDir::with_prefix("portolan-day-")?;
         let file = |name: &str| -> PathBuf { directory.path().join(name) };
         fs::write(file("token"), TOKEN)?;
@@ -69,6 +79,7 @@ impl Gateway {
         let (mut command, log) = (Command::new(program), File::create(file("log"))?);
         command
             .arg(directory.path())
+            .args(arguments)
             .env("NO_COLOR", "1")
             .kill_on_drop(true);
         command.stdout(log.try_clone()?).stderr(log);
@@ -138,6 +149,18 @@ impl Gateway {
             document.map_or(("DELETE", String::new()), |it| ("PUT", it.to_string()));
         let reply = send(self.api, method, &format!("/tenants/{tenant}"), &[], &body).await?;
         ensure(reply.status == 202, format!("{method} {tenant}: {reply:?}"))
+    }
+
+    /// Writes or deletes one host, and returns the response with its verdict.
+    pub(crate) async fn edit_host(
+        &self,
+        tenant: &str,
+        host: &str,
+        row: Option<&Value>,
+    ) -> Result<Reply, TestError> {
+        let (method, body) = row.map_or(("DELETE", String::new()), |it| ("PUT", it.to_string()));
+        let path = format!("/tenants/{tenant}/hosts/{host}");
+        send(self.api, method, &path, &[], &body).await
     }
 
     /// The status of each of these tenants. The requests run at once, because each waits for the debounce.

@@ -4,7 +4,7 @@
 //! ```text
 //! cargo xtask day                                          # the gate
 //! cargo xtask day --only defaults --incident rollback -v   # one setting and one incident, with each event
-//! cargo xtask day --churn-minutes 30                       # only the day with churn and distance
+//! cargo xtask day --churn-minutes 30                       # only the days with churn, on one replica and on two
 //! ```
 //!
 //! `docs/internals/testing.md` describes the properties.
@@ -17,12 +17,14 @@ mod ledger;
 mod operator;
 mod planted;
 mod proxies;
+mod replicas;
 mod script;
 mod tenant;
 mod world;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Parser, ValueEnum};
@@ -53,7 +55,7 @@ struct Args {
     /// Play only this incident. Can be given several times.
     #[arg(long, value_enum)]
     incident: Vec<Incident>,
-    /// Play only the day with churn and distance, for at least this long. The last pass is always completed.
+    /// Play only the days with churn, each for at least this long. The last pass is always completed.
     #[arg(long, value_name = "MINUTES", conflicts_with_all = ["incident", "passes"])]
     churn_minutes: Option<u32>,
     /// Fail for the known kinds of findings too.
@@ -66,13 +68,27 @@ struct Args {
     selection: Selection,
 }
 
+impl Args {
+    /// Whether a day with churn that began at `started` ends after this pass, counted from 1.
+    fn is_last_pass(&self, pass: usize, started: Instant) -> bool {
+        match self.churn_minutes {
+            Some(minutes) => started.elapsed() >= Duration::from_mins(minutes.into()),
+            None => pass >= self.passes,
+        }
+    }
+}
+
 fn main() -> ExitCode {
     let args = Args::parse();
     let mut runner = Runner::new(&args.selection);
     if args.incident.is_empty() {
-        let args = args.clone();
+        let for_one = args.clone();
         runner.add("a day with churn and distance", async move || {
-            churn::run(&args).await
+            churn::run(&for_one).await
+        });
+        let for_two = args.clone();
+        runner.add("a day with two replicas", async move || {
+            Box::pin(replicas::run(&for_two)).await
         });
     }
     if args.churn_minutes.is_some() {

@@ -200,7 +200,7 @@ impl World {
     /// Probes one node without end. Three of four probes go to the tenants whose changes are on their way.
     pub(crate) async fn traffic(&self, node: usize) {
         let mut random = fastrand::Rng::with_seed(self.args.seed ^ node as u64);
-        for turn in 0.. {
+        for turn in 0..u64::MAX {
             let (id, probe) = {
                 let (ledger, now) = (self.ledger(), Instant::now());
                 let all = 0..ledger.tenants.len();

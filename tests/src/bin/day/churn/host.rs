@@ -19,7 +19,7 @@ const TLS_FEATURE: &[u64] = &[1, 3, 6, 1, 5, 5, 7, 1, 24];
 const STATUS_REQUEST: &[u8] = &[0x30, 0x03, 0x02, 0x01, 0x05];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mistake {
+pub(crate) enum Mistake {
     InvalidRegex,
     WrongKey,
     /// The domain of the tenant's [`OWNER`], for these networks.
@@ -160,7 +160,7 @@ fn domain(tenant: &str, host: &str) -> String {
     format!("{host}.{tenant}.example")
 }
 
-fn issue(
+pub(crate) fn issue(
     domain: &str,
     mistake: Option<Mistake>,
     authority: &Authority,

@@ -3,7 +3,7 @@
 //! On the loopback interface, Envoy answers a new secret almost as soon as its listener, which hides an early verdict. These
 //! Envoys therefore connect through a relay. Each pass has a phase with mistakes, and a phase with only valid hosts.
 
-mod host;
+pub(crate) mod host;
 mod judge;
 mod platform;
 
@@ -42,11 +42,7 @@ async fn play(platform: &Arc<Platform>, args: &Args) -> Result<(), TestError> {
     for pass in 1.. {
         phase_with_mistakes(platform, &mut random).await?;
         valid_phase(platform, &mut random).await?;
-        let is_over = match args.churn_minutes {
-            Some(minutes) => started.elapsed() >= Duration::from_secs(60) * minutes,
-            None => pass >= args.passes,
-        };
-        if is_over {
+        if args.is_last_pass(pass, started) {
             break;
         }
     }
