@@ -11,13 +11,13 @@ use crate::workspace::{Workspace, capture, succeed};
 use crate::{python, tools};
 
 const FIRST_RELEASE: &str = "262ee48";
-const PYTHON_TOOLS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+const PYTHON_TOOLS: [&str; 2] = ["ruff==0.17.9", "mypy==2.5.0"];
 const NODE_TOOLS: [&str; 5] = [
-    "eslint@9.39.5",
-    "@eslint/js@9.39.5",
-    "globals@16.5.0",
-    "typescript@5.9.3",
-    "@types/node@20.19.43",
+    "eslint@10.17.0",
+    "@eslint/js@10.0.1",
+    "globals@17.16.0",
+    "typescript@7.1.2",
+    "@types/node@26.6.13",
 ];
 const NODE_DIRECTORY: &str = "target/script-tools";
 

@@ -5,7 +5,7 @@ description: >-
 inputs:
   version:
     description: The toolchain of rustup.
-    default: "1.95.0"
+    default: "1.100.1"
 runs:
   using: composite
   steps:

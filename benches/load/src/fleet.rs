@@ -131,7 +131,7 @@ struct Client {
 
 impl Client {
     async fn run(mut self, proxy: Proxy, servers: Arc<[SocketAddr]>, group: String) {
-        for attempt in self.number.. {
+        for attempt in self.number..usize::MAX {
             let server = servers[attempt % servers.len()];
             if let Ok(stream) = proxy.connect(server, self.number, &group).await {
                 self.follow(stream).await;

@@ -111,7 +111,6 @@ impl Runner {
     }
 
     /// Runs the last batch. The program fails if a case of any batch failed, or if no case ran.
-    #[must_use]
     pub fn finish(mut self, at_once: usize) -> ExitCode {
         self.run(at_once);
         match (self.passed, self.failed) {

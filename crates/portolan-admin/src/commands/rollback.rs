@@ -80,7 +80,7 @@ impl Desk {
         let diff = canaries.unwrap_or(from).preview_to(target);
         // An empty difference would be wrong for streams with an unknown configuration.
         let is_diff_known = canaries.is_some() || from.json.id != to || !has_other_streams;
-        let diff = Some(diff).filter(|_| is_diff_known);
+        let diff = is_diff_known.then_some(diff);
         let groups = vec![AffectedGroup {
             name: group.clone(),
             effect,

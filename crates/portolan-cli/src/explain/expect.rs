@@ -61,7 +61,9 @@ impl ExpectationFile {
             .into());
         }
         // The second pass knows which values are texts, and keeps these as they are written.
-        let rows: Vec<Spanned<Expectation>> = serde_saphyr::from_str(&text).map_err(|error| {
+        let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+        let typed = serde_saphyr::from_str_with_options(&text, options);
+        let rows: Vec<Spanned<Expectation>> = typed.map_err(|error| {
             let at = error.location().and_then(position);
             let starts = rows.iter().filter_map(|row| position(row.referenced));
             let row = starts.take_while(|start| Some(*start) <= at).last();

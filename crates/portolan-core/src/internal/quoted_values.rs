@@ -15,7 +15,7 @@ use super::protobuf::{Value, fields};
 use super::quoted_secrets::{MAX_ESCAPINGS, Reading, Secrets, TRUNCATED};
 use crate::Resource;
 
-const QUOTATION_MARKS: [u8; 3] = [b'\'', b'"', b'`'];
+const QUOTATION_MARKS: [u8; 3] = *b"'\"`";
 
 /// The limit of protobuf's decoders for nested messages.
 const MAX_DEPTH: usize = 100;

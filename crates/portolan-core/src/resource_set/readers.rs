@@ -38,7 +38,7 @@ impl Readers {
         let next = |count| (count < 2).then_some(count + 1);
         let _ = self
             .count
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
     pub(super) fn sharing(&self) -> Sharing {

@@ -1,10 +1,10 @@
-//! Three forms of malformed YAML that yaml-cpp reads, and that real files therefore contain.
+//! Two forms of malformed YAML that yaml-cpp reads, and that real files therefore contain.
 //!
 //! The parser stops at each of them. A repair writes the same value in valid YAML, in the same line, and the parser starts again.
 
 use std::borrow::Cow;
 
-use granit_parser::{ErrorKind, ScanError};
+use granit_parser::{ErrorKind, Parser, ScanError, options};
 
 use super::yaml::{self, Error};
 use super::{Parsed, Remark};
@@ -21,7 +21,6 @@ pub(super) fn parse_yaml<T>(
     check_line_ends(text)?;
     let mut text = Cow::Borrowed(text);
     let mut repeated = 0;
-    let mut unindented = None;
     loop {
         let error = match yaml::parse(&text, max_depth) {
             Ok(parsed) => return Ok(then(parsed)),
@@ -35,15 +34,21 @@ pub(super) fn parse_yaml<T>(
             None
         };
         let Some(repaired) = repaired.flatten() else {
-            // A missing quote also looks like a line without indentation, and that line is nearer to the cause.
-            let cause = unindented.filter(|_| is_about_quotes(error.kind()));
-            return Err(Error::Syntax(cause.unwrap_or(error)).into());
+            return Err(Error::Syntax(nearest_cause(&text, error)).into());
         };
         text = Cow::Owned(repaired);
-        if *error.kind() == ErrorKind::InvalidQuotedScalarIndent {
-            unindented.get_or_insert(error);
-        }
     }
+}
+
+/// A missing quote also looks like a line without indentation, and that line is nearer to the cause.
+fn nearest_cause(text: &str, error: ScanError) -> ScanError {
+    if !is_about_quotes(error.kind()) {
+        return error;
+    }
+    let options = options! { emit_comments: false, strict_indentation: true };
+    let strict = Parser::new_from_str_with_options(text, options).find_map(Result::err);
+    let unindented = strict.filter(|strict| *strict.kind() == ErrorKind::InvalidQuotedScalarIndent);
+    unindented.unwrap_or(error)
 }
 
 /// Fails for a carriage return in the middle of a line. yaml-cpp ends the line there, but goes on counting its columns, so
@@ -71,8 +76,6 @@ fn repair(text: &str, error: &ScanError) -> Option<String> {
         ErrorKind::CommentNotSeparated if before.ends_with(['"', '\'', ']', '}']) => {
             Some(format!("{before} {after}"))
         }
-        // A further line of a string in quotes. Its indentation is not a part of the string.
-        ErrorKind::InvalidQuotedScalarIndent => Some(format!("{before}{:64}{after}", "")),
         // `"it\'s"`. The position is that of the opening quote.
         ErrorKind::UnknownQuotedScalarEscape => {
             let mut bytes = after.strip_prefix('"')?.bytes().enumerate();
@@ -95,7 +98,6 @@ fn is_about_quotes(kind: &ErrorKind) -> bool {
         kind,
         ErrorKind::InvalidTrailingDoubleQuotedScalar
             | ErrorKind::InvalidTrailingSingleQuotedScalar
-            | ErrorKind::InvalidQuotedScalarIndent
             | ErrorKind::UnclosedQuotedScalar
     )
 }

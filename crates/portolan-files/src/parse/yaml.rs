@@ -27,7 +27,8 @@ pub(super) enum Error {
 }
 
 pub(super) fn parse(text: &str, max_depth: usize) -> Result<Parsed<'_>, Error> {
-    let options = options! { emit_comments: false };
+    // Envoy adds no line break to a block that ends the file without one.
+    let options = options! { emit_comments: false, block_scalar_eof_without_line_feed: true };
     let mut builder = Builder {
         text,
         max_depth,
@@ -44,7 +45,7 @@ pub(super) fn parse(text: &str, max_depth: usize) -> Result<Parsed<'_>, Error> {
     let mut documents = Vec::new();
     loop {
         match builder.next()? {
-            (Event::StreamEnd, _) => break,
+            (Event::StreamEnd { .. }, _) => break,
             (event, span) if event.is_node() => documents.push(builder.node(event, span, 0)?),
             _ => {}
         }
@@ -110,14 +111,17 @@ impl<'t> Builder<'t> {
         self.check_depth(at, depth)?;
         check_limits(at, depth, self.written.values).map_err(Error::Content)?;
         let node = match event {
-            Event::Alias(id) => self.alias(id, at, depth)?,
+            Event::Alias { anchor_id: id, .. } => self.alias(id, at, depth)?,
             event => {
                 let value = match event {
-                    Event::Scalar(text, style, _, tag) => {
-                        self.scalar(text, style, tag.as_deref(), &span)
-                    }
-                    Event::SequenceStart(..) => self.list(depth + 1)?,
-                    Event::MappingStart(..) => self.object(depth + 1)?,
+                    Event::Scalar {
+                        value: text,
+                        style,
+                        tag,
+                        ..
+                    } => self.scalar(text, style, tag.as_deref(), &span),
+                    Event::SequenceStart { .. } => self.list(depth + 1)?,
+                    Event::MappingStart { .. } => self.object(depth + 1)?,
                     _ => return Err(Error::Content((at, "expected a value".to_owned()))),
                 };
                 Node { at, value }
@@ -180,7 +184,7 @@ impl<'t> Builder<'t> {
         let start = self.nodes.len();
         loop {
             let node = match self.next()? {
-                (Event::SequenceEnd, _) => break,
+                (Event::SequenceEnd { .. }, _) => break,
                 (event, span) => self.node(event, span, depth)?,
             };
             self.nodes.push(node);
@@ -193,8 +197,10 @@ impl<'t> Builder<'t> {
         loop {
             let (event, span) = self.next()?;
             let key = match &event {
-                Event::MappingEnd => break,
-                Event::Alias(id) => self.anchors.get(id).and_then(|anchor| anchor.key.clone()),
+                Event::MappingEnd { .. } => break,
+                Event::Alias { anchor_id: id, .. } => {
+                    self.anchors.get(id).and_then(|anchor| anchor.key.clone())
+                }
                 event => key_of(event),
             };
             let is_ignored = event.tag().is_some_and(|tag| is_tag(tag, "!ignore"));
@@ -224,35 +230,27 @@ impl<'t> Builder<'t> {
         span: &Span,
     ) -> Value<'t> {
         self.written.bytes += text.len();
-        let is_quoted = matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted);
+        let is_quoted = matches!(
+            style,
+            ScalarStyle::SingleQuoted { .. } | ScalarStyle::DoubleQuoted { .. }
+        );
         if is_quoted && text.ends_with('\n') {
             clip(text.to_mut(), span.slice(self.text).unwrap_or_default());
         }
-        match style {
-            ScalarStyle::Literal | ScalarStyle::Folded => {
-                // The parser adds a line break to a block that ends the file without one. Envoy does not.
-                let is_last = span.end.byte_offset() == Some(self.text.len());
-                let is_open = span.end.col() >= span.indent.unwrap_or(usize::MAX).max(1);
-                if is_last && is_open && text.ends_with('\n') {
-                    text.to_mut().pop();
-                }
+        if matches!(style, ScalarStyle::DoubleQuoted { .. }) && !text.is_ascii() {
+            let source = span.slice(self.text).unwrap_or_default();
+            let has = |escape, character| source.contains(escape) && text.contains(character);
+            if has("\\_", '\u{a0}') || has("\\N", '\u{85}') {
+                let reason = "Envoy reads \\_ and \\N as a space, and clients receive the escaped character; write \\u00a0 or \\u0085";
+                self.warn(span, reason);
             }
-            ScalarStyle::DoubleQuoted if !text.is_ascii() => {
-                let source = span.slice(self.text).unwrap_or_default();
-                let has = |escape, character| source.contains(escape) && text.contains(character);
-                if has("\\_", '\u{a0}') || has("\\N", '\u{85}') {
-                    let reason = "Envoy reads \\_ and \\N as a space, and clients receive the escaped character; write \\u00a0 or \\u0085";
-                    self.warn(span, reason);
-                }
-            }
-            _ => {}
         }
         if tag.is_some_and(|tag| !is_known_tag(tag)) {
             self.unknown_tag
                 .get_or_insert_with(|| position(&span.start));
         }
         match tag {
-            None if style != ScalarStyle::Plain => Value::Text(text),
+            None if !matches!(style, ScalarStyle::Plain { .. }) => Value::Text(text),
             None if plain::is_blank(&text) => Value::Blank,
             None if plain::is_null(&text) => Value::Null,
             None => plain::resolve(text),
@@ -289,10 +287,13 @@ fn clip(text: &mut String, source: &str) {
 /// The text of a scalar as a key. Keys have no types, except that all forms of null are one key.
 fn key_of<'t>(event: &Event<'t>) -> Option<Cow<'t, str>> {
     match event {
-        Event::Scalar(text, ScalarStyle::Plain, _, None) if plain::is_null(text) => {
-            Some("null".into())
-        }
-        Event::Scalar(text, ..) => Some(text.clone()),
+        Event::Scalar {
+            value,
+            style: ScalarStyle::Plain { .. },
+            tag: None,
+            ..
+        } if plain::is_null(value) => Some("null".into()),
+        Event::Scalar { value, .. } => Some(value.clone()),
         _ => None,
     }
 }

@@ -144,7 +144,7 @@ fn a_host_cannot_wait_below_another_change() {
             "",
             false,
         ),
-        (plain.clone(), "internal_only_headers: 'user'", false),
+        (plain, "internal_only_headers: 'user'", false),
     ] {
         let after = snapshot(&listener, &format!("{new} {settings}"));
         let found = names_of_moving(&behind_one_chain(&old), &after);

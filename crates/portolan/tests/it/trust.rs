@@ -1,5 +1,7 @@
 //! A new authority that waits for a denial or a rollback, and how the control plane reports it.
 
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
+
 use std::path::Path;
 use std::time::Duration;
 

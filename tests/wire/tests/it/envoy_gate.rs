@@ -1,10 +1,6 @@
 //! The gate with programs that stand in for Envoy. `cargo xtask interop` tests it with a real one.
 
 #![cfg(unix)]
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test fails by panicking, in its fixtures too"
-)]
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

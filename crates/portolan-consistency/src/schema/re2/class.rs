@@ -67,6 +67,7 @@ pub(super) fn unicode(name: &str) -> Option<ClassUnicode> {
 }
 
 fn of_pairs(pairs: &[u8]) -> ClassUnicode {
-    let pairs = pairs.chunks_exact(2);
-    ClassUnicode::new(pairs.map(|pair| ClassUnicodeRange::new(pair[0].into(), pair[1].into())))
+    let (pairs, _) = pairs.as_chunks();
+    let range = |&[first, last]: &[u8; 2]| ClassUnicodeRange::new(first.into(), last.into());
+    ClassUnicode::new(pairs.iter().map(range))
 }

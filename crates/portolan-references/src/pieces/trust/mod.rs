@@ -182,9 +182,7 @@ impl<'a> HeldTrust<'a> {
     fn change_of_cluster(&self, cluster: &Piece) -> Option<Piece> {
         let change = &self.change;
         let held = change.entry(HELD, cluster)?;
-        if change.entry(NEWEST, cluster).is_none() {
-            return None;
-        }
+        change.entry(NEWEST, cluster)?;
         if change.is_changed(cluster) {
             return Some(cluster.clone());
         }

@@ -266,7 +266,7 @@ fn a_held_context_takes_revocations_and_nothing_else() {
         );
         assert!(narrowed.has_authority);
     }
-    for revoked in [a.clone(), with_list("b a", "1"), trusting("a b crl1")] {
+    for revoked in [a, with_list("b a", "1"), trusting("a b crl1")] {
         assert!(
             beside_a_filter(&trusting("a b"), &revoked).is_none(),
             "{revoked}"

@@ -57,7 +57,8 @@ impl Bed {
         const FRAME: usize = 24 + 4096;
         let log = fs::read(self.directory.path().join("first-wal")).unwrap();
         let mut ends = Vec::new();
-        for (number, frame) in log[HEADER..].chunks_exact(FRAME).enumerate() {
+        let (frames, _) = log[HEADER..].as_chunks::<FRAME>();
+        for (number, frame) in frames.iter().enumerate() {
             // Only the last frame of a transaction has the size of the database.
             if frame[4..8] != [0; 4] {
                 ends.push(HEADER + (number + 1) * FRAME);

@@ -351,7 +351,7 @@ fn a_route_configuration_is_not_removed_before_its_listener_has_drained_if_the_n
             fixture::cluster("b"),
             fixture::tcp_listener("m").routes_to("b"),
         ];
-        publish(&source, next.clone());
+        publish(&source, next);
         pair.advance(secs(1));
         assert!(pair.client.envoy.listeners().contains_key("l"), "{kind:?}");
         source.put([fixture::endpoints("b", "1")]);

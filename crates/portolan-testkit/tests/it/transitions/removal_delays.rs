@@ -85,7 +85,7 @@ fn a_client_without_listeners_and_routes_gets_the_newest_listener() {
         pair.drive();
         pair.client.subscribe(&LISTENER, []);
         pair.drive();
-        let body = pair.client.resources(&LISTENER)["l"].body().clone();
+        let body = pair.client.resources(&LISTENER)["l"].body();
         assert_eq!(body, &b"to=b"[..], "{}", pair.transcript());
     }
 }
@@ -118,7 +118,7 @@ fn a_later_subscription_gets_the_listener_of_a_cluster_whose_removal_is_delayed(
         assert!(pair.client.resources(&CLUSTER).contains_key("a"));
         pair.client.subscribe(&LISTENER, []);
         pair.drive();
-        let body = pair.client.resources(&LISTENER)["l"].body().clone();
+        let body = pair.client.resources(&LISTENER)["l"].body();
         assert_eq!(body, &b"to=a"[..], "{}", pair.transcript());
     }
 }

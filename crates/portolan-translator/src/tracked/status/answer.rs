@@ -77,7 +77,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
         let is_used = status.groups > 0;
         let may_have_part = !is_used && groups.assemblies().iter().any(is_unpublished);
         let withheld = status.withheld.as_deref();
-        let withheld = withheld.or(may_have_part.then_some(UNKNOWN_PARTS));
+        let withheld = withheld.or_else(|| may_have_part.then_some(UNKNOWN_PARTS));
         Answer {
             is_current: true,
             is_used,

@@ -1,7 +1,5 @@
 //! The publish loop, the snapshot cache and sessions together, with virtual time. One test uses the wire.
 
-#![expect(clippy::unwrap_used, reason = "the test bed fails a test by panicking")]
-
 mod bed;
 mod consistency;
 mod extents;

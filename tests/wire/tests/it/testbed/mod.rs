@@ -1,7 +1,5 @@
 //! The testbed on the wire: the adapter, the xDS services, and the binary.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
-
 mod binary;
 mod client;
 mod contract;
