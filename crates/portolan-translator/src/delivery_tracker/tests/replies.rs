@@ -194,6 +194,9 @@ fn an_applied_resource_ends_its_nack_unless_steering_withholds_the_model() {
     report_without_model(&tracker, 5, &applied);
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "NACKed: port");
     report(&tracker, 6, &applied);
+    // The other snapshot may have taken the cluster, so the client must answer it again.
+    assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "pending");
+    report(&tracker, 6, &rejecting(CLUSTER, Blame::Applied, "other"));
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "ACKed");
 }
 

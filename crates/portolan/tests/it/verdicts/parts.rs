@@ -135,3 +135,28 @@ async fn a_verdict_waits_for_a_later_envoy_but_not_for_a_later_grpc_client() {
         assert_eq!(status.unwrap().state(), expected);
     }
 }
+
+/// A write to the disk holds a correction in the same way, for a moment.
+#[tokio::test(start_paused = true)]
+async fn a_late_nack_is_no_verdict_on_a_correction_that_steering_holds() {
+    let database = Database::new();
+    let replica = Replica::start(&database).await;
+    let proxy = replica.envoy("proxy").await;
+    proxy.set_answering(false);
+    database.put("shop", "/invalid");
+    replica.read().await;
+    let steering = replica.plane.steering().unwrap();
+    let invalid = steering.status("edge").unwrap().history[0].id;
+    database.put("shop", "/shop");
+    replica.read().await;
+    let rollback = steering.rollback("edge", invalid, Until::Released);
+    rollback.await.unwrap();
+    proxy.set_answering(true);
+    sleep(SECOND).await;
+
+    database.put("shop", "/corrected");
+    replica.read().await;
+    let publisher = replica.plane.publisher();
+    let status = publisher.wait_for_part(SITE, "shop", DEADLINE).await;
+    assert_eq!(status.unwrap().state(), Withheld);
+}
