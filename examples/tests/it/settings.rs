@@ -54,7 +54,9 @@ async fn the_documented_defaults_are_those_of_the_code() {
     check("OnDemandLimits", OnDemandLimits::default());
     check("Limits", Limits::default());
     check("SafeTimes", SafeTimes::default());
-    check("SessionConfig", SessionConfig::default());
+    // The field is unset by default, because the limit depends on the client.
+    let session = SessionConfig::default();
+    check("SessionConfig", (session.max_response(), session));
     check("Incoming", Incoming::bind("127.0.0.1:0").unwrap());
     let (_, reader) = SnapshotCache::new(NodeId::default()).split();
     check("XdsServerBuilder", XdsServer::builder(Arc::new(reader)));

@@ -165,7 +165,7 @@ fn check_reports_a_broken_or_invalid_expectation_with_its_line() {
         (String::new(), "expect.yaml"),
         (
             EXPECTED.replace("[web]", "[web], clusters: []"),
-            "key: clusters not allowed here",
+            "key `clusters` is not allowed here",
         ),
         (
             format!("{EXPECTED}---\n{EXPECTED}"),

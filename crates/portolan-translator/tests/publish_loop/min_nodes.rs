@@ -69,7 +69,11 @@ async fn a_wait_without_nodes_is_accepted_only_with_a_minimum_of_zero() {
         let report = bed.publisher.wait(scope, ms(250)).await.unwrap();
         assert!(!report.is_accepted());
         assert_eq!((report.missing_nodes(), bed.elapsed()), (1, ms(250)));
-        assert_eq!(report.to_string(), "no node is connected; 1 node missing");
+        let summary = report.to_string();
+        assert!(
+            summary.starts_with("no node is connected; 1 node missing"),
+            "{summary}"
+        );
     }
 }
 

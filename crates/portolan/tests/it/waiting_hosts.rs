@@ -179,7 +179,9 @@ async fn the_status_names_a_waiting_host_before_the_proxy_has_answered_anything(
 async fn a_rollout_neither_passes_with_a_mix_nor_ignores_its_nack() {
     for (neighbour, passes) in [("/shop-2", true), (INVALID, false)] {
         let step = Step::nodes(|_| true).with_soak_time(Duration::ZERO);
-        let steering = Steering::builder().with_rollout(RolloutPlan::new([step]));
+        let steering = Steering::builder()
+            .with_quorum(1)
+            .with_rollout(RolloutPlan::new([step]));
         let mut gateway = Gateway::start(steering).await;
         let both = |model: &mut Tables| {
             model.insert(SITES, "web", SLOW);
