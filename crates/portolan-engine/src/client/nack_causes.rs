@@ -36,6 +36,8 @@ enum Others {
     Unknown,
     /// Any of them can have caused this message.
     Suspects(Arc<str>),
+    /// This message concerns a resource that their response lacked. None of them is known to be invalid or applied.
+    Bystanders(Arc<str>),
     /// Each message has listed all invalid resources of its response.
     Applied,
 }
@@ -96,6 +98,17 @@ impl NackCauses {
         }
     }
 
+    /// The client has NACKed a response because it lacks a resource.
+    pub(crate) fn nacked_for_lack(&mut self, message: Arc<str>) {
+        self.0.get_or_insert_default().others = Others::Bystanders(message);
+    }
+
+    /// Whether the last NACK has no cause among the suspects, even if there is only one.
+    pub(crate) fn is_for_lack(&self) -> bool {
+        let causes = self.0.as_ref();
+        causes.is_some_and(|causes| matches!(causes.others, Others::Bystanders(_)))
+    }
+
     /// Sets the message for resources that the client NACKed on an earlier stream.
     pub(crate) fn suspect_all(&mut self, message: Arc<str>) {
         self.0.get_or_insert_default().others = Others::Suspects(message);
@@ -121,7 +134,9 @@ impl NackCauses {
         }
         match &causes.others {
             Others::Unknown => (Blame::Suspect, None),
-            Others::Suspects(message) => (Blame::Suspect, Some(Arc::clone(message))),
+            Others::Suspects(message) | Others::Bystanders(message) => {
+                (Blame::Suspect, Some(Arc::clone(message)))
+            }
             Others::Applied => (Blame::Applied, None),
         }
     }
