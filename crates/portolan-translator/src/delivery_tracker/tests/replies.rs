@@ -5,6 +5,7 @@ use portolan_core::{Blame, DeliveryRecord, RejectedResource, Resource, Snapshot,
 use portolan_references::pieces::Piece;
 
 use super::*;
+use crate::delivery_tracker::CountedNacks;
 use crate::tracked::{Key, Types};
 
 const VIEW: ViewId = ViewId::new(1);
@@ -12,6 +13,16 @@ const VIEW: ViewId = ViewId::new(1);
 /// A translator in which the virtual host `shop` is the only member that has changed.
 struct Translator {
     has_names: bool,
+    counted_nacks: CountedNacks,
+}
+
+impl Translator {
+    fn new(has_names: bool) -> Self {
+        Self {
+            has_names,
+            counted_nacks: CountedNacks::All,
+        }
+    }
 }
 
 impl Evidence for Translator {
@@ -37,6 +48,10 @@ impl Evidence for Translator {
 
     fn referrers(&self) -> &[Referrer] {
         &[]
+    }
+
+    fn counted_nacks(&self) -> CountedNacks {
+        self.counted_nacks
     }
 }
 
@@ -134,7 +149,7 @@ fn reply_to_resource(tracker: &Tracker, type_url: TypeUrl, since: u64) -> String
         consumers: Types::default(),
         places: Some(Vec::new()),
     };
-    reply(tracker, subject, &Translator { has_names: true })
+    reply(tracker, subject, &Translator::new(true))
 }
 
 /// The reply to a part whose value is in one piece.
@@ -146,7 +161,7 @@ fn reply_to_value(tracker: &Tracker, piece: Piece, since: u64) -> String {
         consumers: Types::of(&piece.type_url),
         places: Some(vec![Place { piece, since }]),
     };
-    reply(tracker, subject, &Translator { has_names: true })
+    reply(tracker, subject, &Translator::new(true))
 }
 
 /// The reply to a part whose value can be in each route configuration, in a group without named pieces.
@@ -157,7 +172,7 @@ fn reply_to_any_route(tracker: &Tracker, since: u64) -> String {
         consumers: Types::of(&ROUTE),
         places: None,
     };
-    reply(tracker, subject, &Translator { has_names: false })
+    reply(tracker, subject, &Translator::new(false))
 }
 
 #[test]
@@ -184,6 +199,48 @@ fn a_message_that_may_concern_another_resource_does_not_replace_the_first() {
     report(&tracker, 5, &rejecting(CLUSTER, Blame::Invalid, "port"));
     report(&tracker, 6, &rejecting(CLUSTER, Blame::Suspect, "name"));
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "NACKed: port");
+}
+
+/// Whether a verdict would count the NACK of `x` for a change of this publication.
+fn is_final_nack(tracker: &Tracker, since: u64) -> bool {
+    let translator = Translator {
+        has_names: true,
+        counted_nacks: CountedNacks::Final,
+    };
+    let resource = Resource::builder(ROUTE, "x", Vec::new()).build();
+    let since = generation(since);
+    let piece = Piece {
+        member: Some("shop".into()),
+        ..Piece::of(&resource.unwrap())
+    };
+    let subject = Subject {
+        since,
+        resources: &[],
+        consumers: Types::of(&ROUTE),
+        places: Some(vec![Place { piece, since }]),
+    };
+    reply(tracker, subject, &translator).starts_with("NACKed")
+}
+
+#[test]
+fn the_equal_nack_of_another_resource_is_no_verdict_on_a_correction() {
+    let tracker = settled_with(&[ROUTE]);
+    report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
+    assert!(is_final_nack(&tracker, 5));
+    let mut other = unanswered(ROUTE, rejecting(ROUTE, Blame::Invalid, "regex"));
+    other.rejected[0].name = "y".into();
+    report(&tracker, 6, &other);
+    assert!(!is_final_nack(&tracker, 6));
+}
+
+#[test]
+fn a_correction_that_is_a_mere_suspect_has_no_verdict() {
+    let tracker = settled_with(&[ROUTE]);
+    report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
+    report(&tracker, 6, &rejecting(ROUTE, Blame::Suspect, "regex"));
+    assert!(is_final_nack(&tracker, 5) && !is_final_nack(&tracker, 6));
+    report(&tracker, 6, &rejecting(ROUTE, Blame::Invalid, "regex"));
+    assert!(is_final_nack(&tracker, 6));
 }
 
 #[test]
