@@ -190,11 +190,10 @@ impl Suspects {
         suspect.is_some_and(|suspect| suspect.is_bystander)
     }
 
-    /// Whether the search has yet to clear a NACKed resource other than this one.
-    pub(crate) fn is_searching_besides(&self, name: &Name) -> bool {
-        self.suspects.iter().any(|(other, suspect)| {
-            other != name && suspect.place != Place::Nacked && !suspect.is_bystander
-        })
+    /// Whether the search has yet to decide on a NACKed resource. Even its last one can be valid, if the invalid one was removed.
+    pub(crate) fn has_undecided(&self) -> bool {
+        let mut suspects = self.suspects.values();
+        suspects.any(|suspect| suspect.place != Place::Nacked && !suspect.is_bystander)
     }
 
     /// The client ACKed the responses of which `is_acked` holds.
