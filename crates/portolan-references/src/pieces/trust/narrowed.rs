@@ -11,8 +11,19 @@ const TRUSTED_CA: u32 = 1;
 const CUSTOM_VALIDATOR: u32 = 12;
 /// `crl`, and `only_verify_leaf_cert_crl`, which determines the lists that it must contain.
 const REVOCATION_FIELDS: [u32; 2] = [7, 14];
-/// The hashes, public keys and names of which a peer must match one.
-const PEER_LISTS: [u32; 4] = [2, 3, 9, 15];
+/// `allow_expired_certificate` and `trust_chain_verification`, which are strictest without a value.
+const PERMISSIONS: [u32; 2] = [8, 10];
+/// The hashes of certificates and of public keys. A peer must match one entry of either list.
+const PINS: [u32; 2] = [2, 3];
+/// The same for the matchers of names, with and without a type.
+const NAMES: [u32; 2] = [TYPED_NAMES, 9];
+const TYPED_NAMES: u32 = 15;
+/// `SubjectAltNameMatcher.matcher`, and `StringMatcher.exact`.
+const NAME_MATCHER: u32 = 2;
+const EXACT: u32 = 1;
+
+/// Stands in for an empty list of names or pins, which would admit each peer. No certificate has this hash.
+const NO_HASH: &[u8; 64] = &[b'0'; 64];
 
 /// `TypedExtensionConfig.typed_config`, and the fields of its `Any`.
 const TYPED_CONFIG: u32 = 2;
@@ -75,20 +86,67 @@ pub(super) fn narrowed(held: &[u8], newest: &[u8]) -> Narrowed {
             );
         }
     }
-    for number in PEER_LISTS {
-        let [held, newest] =
-            [held, newest].map(|context| BTreeSet::from_iter(protobuf::repeated(context, number)));
-        let common = held.intersection(&newest).map(|peer| field(number, peer));
-        let common = Vec::from_iter(common).concat();
-        // An empty list would admit each peer.
-        if !common.is_empty() {
-            fields.insert(number, common);
+    for number in PERMISSIONS {
+        if !newest_fields.contains_key(&number) {
+            fields.remove(&number);
         }
+    }
+    let mut admits_a_peer = true;
+    for numbers in [PINS, NAMES] {
+        let Some(common) = common_peers(held, newest, numbers) else {
+            admits_a_peer = false;
+            continue;
+        };
+        fields.retain(|number, _| !numbers.contains(number));
+        for (number, entry) in common {
+            fields
+                .entry(number)
+                .or_default()
+                .extend(field(number, entry));
+        }
+    }
+    if !admits_a_peer {
+        fields.retain(|number, _| !PINS.contains(number));
+        fields.insert(PINS[0], field(PINS[0], NO_HASH));
+        has_authority = false;
     }
     Narrowed {
         message: fields.into_values().flatten().collect(),
         has_authority,
     }
+}
+
+/// The entries of two lists, each with the number of its list.
+type Peers<'a> = BTreeSet<(u32, &'a [u8])>;
+
+/// The pins or names that both contexts admit. `None` if the newest one has replaced all of them.
+fn common_peers<'a>(held: &'a [u8], newest: &'a [u8], numbers: [u32; 2]) -> Option<Peers<'a>> {
+    let [held, newest] = [held, newest].map(|context| {
+        let entries =
+            |number| protobuf::repeated(context, number).map(move |entry| (number, entry));
+        Peers::from_iter(numbers.into_iter().flat_map(entries))
+    });
+    // A context without entries admits each peer.
+    if held.is_empty() {
+        return Some(newest);
+    }
+    let common = Peers::from_iter(held.intersection(&newest).copied());
+    if !common.is_empty() {
+        return Some(common);
+    }
+    // Different patterns, or a hash of a certificate and one of its key, can still match the same peer.
+    let lists = BTreeSet::from_iter(held.union(&newest).map(|(number, _)| number));
+    let are_disjoint = !newest.is_empty() && lists.len() == 1 && held.union(&newest).all(is_exact);
+    (!are_disjoint).then_some(held)
+}
+
+fn is_exact(&(number, entry): &(u32, &[u8])) -> bool {
+    let matcher = match number {
+        TYPED_NAMES => wire::get_bytes(entry, NAME_MATCHER).ok().flatten(),
+        _ if PINS.contains(&number) => return true,
+        _ => Some(entry),
+    };
+    matcher.is_some_and(|matcher| fields_of(matcher).into_keys().eq([EXACT]))
 }
 
 /// Narrows the trust domains of a SPIFFE validator. `None` for any other validator.

@@ -275,6 +275,26 @@ fn a_held_context_takes_revocations_and_nothing_else() {
 }
 
 #[test]
+fn a_replaced_name_or_pin_is_revoked_and_a_first_one_passes() {
+    let a = trusting("a");
+    let name =
+        |peer| format!(r#"{a} match_typed_subject_alt_names {{ matcher {{ exact: "{peer}" }} }}"#);
+    let pin = |hash| format!(r#"{a} verify_certificate_hash: "{hash}""#);
+    for (held, newest) in [(name("x"), name("y")), (pin("11"), pin("22"))] {
+        let narrowed = beside_a_filter(&held, &newest).unwrap();
+        let text = String::from_utf8_lossy(&narrowed.secret.body()).into_owned();
+        assert!(
+            text.contains(&"0".repeat(64)) && !text.contains("11"),
+            "{text}"
+        );
+        assert!(!narrowed.has_authority);
+        assert!(beside_a_filter(&a, &newest).is_none(), "{newest}");
+    }
+    let lenient = format!("{a} trust_chain_verification: ACCEPT_UNTRUSTED");
+    assert!(beside_a_filter(&lenient, &a).is_none());
+}
+
+#[test]
 fn a_context_without_a_common_authority_trusts_one_that_signs_nothing() {
     let narrowed = beside_a_filter(&trusting("retired"), &trusting("partner")).unwrap();
     let text = String::from_utf8_lossy(&narrowed.secret.body()).into_owned();

@@ -76,6 +76,11 @@ impl Group {
         self.notices.waiting_trust.clone()
     }
 
+    /// Returns the text of a new wait of authorities once.
+    pub(crate) fn take_trust_warning(&mut self) -> Option<String> {
+        self.notices.unlogged_trust.take()
+    }
+
     fn add_lag(&self, holds: &mut Holds<'_>, model_since: SystemTime) {
         let state = &self.state;
         let (Some(model), Some(served)) = (state.model_id(), state.served()) else {

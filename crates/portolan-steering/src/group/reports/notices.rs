@@ -18,6 +18,8 @@ pub(crate) struct Notices {
     pub(crate) missing_secret: Notice,
     /// The served configuration does not receive the new authorities of the model.
     pub(crate) waiting_trust: Notice,
+    /// The text of `waiting_trust`, until the driver has logged its start.
+    pub(crate) unlogged_trust: Option<String>,
     /// Another group key has the same name.
     pub(crate) name_clash: Notice,
     pub(crate) too_small: TooSmall,
