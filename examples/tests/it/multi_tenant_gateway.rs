@@ -99,6 +99,24 @@ fn the_edit_of_a_host_that_fails_is_undone() {
     assert_eq!(gateway.host("shop")["text"], "ACKed by 0 of 0 nodes");
 }
 
+#[test]
+fn the_deletion_of_a_tenant_does_not_confirm_the_loss_of_another() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    let blog = r#"{"hosts": {"www": {"domain": "blog.example", "rules": []}}}"#;
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    assert_eq!(gateway.call("PUT", "blog", blog).0, 202);
+    gateway.host("shop");
+    fs::remove_file(state.path().join("tenants/shop.json")).unwrap();
+    gateway.host("blog");
+    assert_eq!(gateway.call("DELETE", "blog", "").0, 202);
+    assert_eq!(
+        gateway.call("PUT", "news", &blog.replace("blog", "news")).0,
+        202
+    );
+    assert_eq!(gateway.host("news")["withheld"], true);
+}
+
 /// The tenant `shop`, whose host has a certificate and these networks.
 fn shop_with_clients(clients: &[&str]) -> String {
     let issued = rcgen::generate_simple_self_signed(["*.shop.example".to_owned()]).unwrap();

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::sleep;
 
+use crate::GROUP;
 use crate::model::{Host, Tenant};
 
 /// A replica finds the writes of another one after this time, unless a verdict asks for them earlier.
@@ -54,7 +55,10 @@ impl Database {
         let writer = publisher.clone();
         let mut known = Documents::new();
         let follower = Follower::spawn("tenants", source, move |documents: Documents| {
-            let change = describe_change(&known, &documents);
+            let mut change = Change::config();
+            if may_delete_most(&known, &documents) && !has_denied_deletion(&writer) {
+                change = change.allow_mass_deletion();
+            }
             // Fails only if the control plane has stopped.
             let _ = writer.queue_edit(change, |model| write_changes(&known, &documents, model));
             known = documents;
@@ -151,18 +155,22 @@ impl LockedTenant {
     }
 }
 
-/// If a deleted tenant or host has most of the clusters, the guard would take the model for incomplete, and deny it for all tenants.
-fn describe_change(old: &Documents, new: &Documents) -> Change<String> {
-    let is_deletion = |(name, old): (&String, &Option<Tenant>)| match (old, new.get(name)) {
+/// Whether a tenant was deleted, or has edited one host. If that removes most of the clusters, the guard would take the model for
+/// incomplete, and deny it for all tenants.
+fn may_delete_most(old: &Documents, new: &Documents) -> bool {
+    let has_lost_file = old.keys().any(|name| !new.contains_key(name));
+    let is_deliberate = |(name, old): (&String, &Option<Tenant>)| match (old, new.get(name)) {
         (Some(_), Some(None)) => true,
-        (Some(old), Some(Some(new))) => new.host_count() + 1 == old.host_count(),
+        (Some(old), Some(Some(new))) => new.differs_in_one_host(old),
         _ => false,
     };
-    if old.iter().any(is_deletion) {
-        Change::config().allow_mass_deletion()
-    } else {
-        Change::config()
-    }
+    !has_lost_file && old.iter().any(is_deliberate)
+}
+
+/// A permission covers the whole model, so it would also confirm a denied deletion of another tenant.
+fn has_denied_deletion(publisher: &Publisher<Tables, String>) -> bool {
+    let report = publisher.last_report(&GROUP.to_owned());
+    report.is_some_and(|report| report.deletion.is_some())
 }
 
 fn write_changes(old: &Documents, new: &Documents, model: &mut Tables) {

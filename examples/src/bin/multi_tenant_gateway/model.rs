@@ -1,6 +1,6 @@
 //! The document that a tenant writes, and the tables that hold its objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use portolan::tracked::{Table, Tables};
@@ -101,8 +101,10 @@ pub(crate) struct Certificate {
 }
 
 impl Tenant {
-    pub(crate) fn host_count(&self) -> usize {
-        self.hosts.len()
+    pub(crate) fn differs_in_one_host(&self, other: &Self) -> bool {
+        let names = BTreeSet::from_iter(self.hosts.keys().chain(other.hosts.keys()));
+        let differs = |name: &&String| self.hosts.get(*name) != other.hosts.get(*name);
+        names.into_iter().filter(differs).count() == 1
     }
 
     /// Inserts a host, or removes it for `None`. Returns the former one.
