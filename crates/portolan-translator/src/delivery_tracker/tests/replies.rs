@@ -207,12 +207,9 @@ fn is_final_nack(tracker: &Tracker, since: u64) -> bool {
         has_names: true,
         counted_nacks: CountedNacks::Final,
     };
-    let resource = Resource::builder(ROUTE, "x", Vec::new()).build();
     let since = generation(since);
-    let piece = Piece {
-        member: Some("shop".into()),
-        ..Piece::of(&resource.unwrap())
-    };
+    let mut piece = Piece::whole(&ROUTE, "x");
+    piece.member = Some("shop".into());
     let subject = Subject {
         since,
         resources: &[],
