@@ -21,6 +21,8 @@ const BOOTSTRAPS: [Bootstrap; 4] = [
     Bootstrap::DELTA.unified_mux(),
 ];
 pub(crate) const NODES: usize = BOOTSTRAPS.len();
+pub(crate) const SOTW_NODES: [usize; 2] = [0, 2];
+pub(crate) const DELTA_NODES: [usize; 2] = [1, 3];
 
 pub(crate) struct Proxy {
     pub(crate) envoy: Envoy,

@@ -19,11 +19,12 @@ use self::pair::{Pair, TENANTS};
 use self::site::Site;
 use crate::Args;
 use crate::churn::host::Mistake;
+use crate::proxies::{DELTA_NODES, SOTW_NODES};
 
 /// Of each tenant, in one pass.
 const EDITS: usize = 8;
 
-/// The pause between two moves of any nodes. An old stream stays open for most of a minute.
+/// The pause between two moves of delta nodes. An old stream stays open for most of a minute.
 const MOVE_PAUSE_MS: std::ops::Range<u64> = 1000..4000;
 
 pub(crate) async fn run(args: &Args) -> Result<(), TestError> {
@@ -43,6 +44,8 @@ async fn play(pair: &Pair, args: &Args, random: &mut Rng) -> Result<(), TestErro
     for pass in 1.. {
         let lives = TENANTS.map(|tenant| Box::pin(life_of_a_site(pair, tenant, random.fork())));
         try_join_all(lives).await?;
+        // The manual states a limit for a SotW Envoy that loses its stream while it warms.
+        pair.move_one_of(SOTW_NODES, random);
         if args.is_last_pass(pass, started) {
             break;
         }
@@ -53,7 +56,7 @@ async fn play(pair: &Pair, args: &Args, random: &mut Rng) -> Result<(), TestErro
 async fn move_nodes(pair: &Pair, random: &mut Rng) {
     loop {
         sleep(Duration::from_millis(random.u64(MOVE_PAUSE_MS))).await;
-        pair.move_a_node(random);
+        pair.move_one_of(DELTA_NODES, random);
     }
 }
 

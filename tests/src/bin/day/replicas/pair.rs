@@ -108,9 +108,12 @@ impl Pair {
         })
     }
 
-    /// Makes a node reconnect, to either replica. Its old stream stays open.
-    pub(super) fn move_a_node(&self, random: &mut Rng) {
-        let (node, replica) = (random.usize(..NODES), random.usize(..self.replicas.len()));
+    /// Makes one of these nodes reconnect, to either replica. Its old stream stays open.
+    pub(super) fn move_one_of(&self, nodes: [usize; 2], random: &mut Rng) {
+        let (node, replica) = (
+            nodes[random.usize(..nodes.len())],
+            random.usize(..self.replicas.len()),
+        );
         self.relays[node].move_silently(self.replicas[replica].xds);
         self.counts().moves += 1;
         let event = format!("node {node} moves to replica {replica}");
