@@ -16,11 +16,7 @@ const PERMISSIONS: [u32; 2] = [8, 10];
 /// The hashes of certificates and of public keys. A peer must match one entry of either list.
 const PINS: [u32; 2] = [2, 3];
 /// The same for the matchers of names, with and without a type.
-const NAMES: [u32; 2] = [TYPED_NAMES, 9];
-const TYPED_NAMES: u32 = 15;
-/// `SubjectAltNameMatcher.matcher`, and `StringMatcher.exact`.
-const NAME_MATCHER: u32 = 2;
-const EXACT: u32 = 1;
+const NAMES: [u32; 2] = [9, 15];
 
 /// Stands in for an empty list of names or pins, which would admit each peer. No certificate has this hash.
 const NO_HASH: &[u8; 64] = &[b'0'; 64];
@@ -130,23 +126,12 @@ fn common_peers<'a>(held: &'a [u8], newest: &'a [u8], numbers: [u32; 2]) -> Opti
     if held.is_empty() {
         return Some(newest);
     }
-    let common = Peers::from_iter(held.intersection(&newest).copied());
-    if !common.is_empty() {
-        return Some(common);
+    if newest.is_empty() {
+        return Some(held);
     }
-    // Different patterns, or a hash of a certificate and one of its key, can still match the same peer.
-    let lists = BTreeSet::from_iter(held.union(&newest).map(|(number, _)| number));
-    let are_disjoint = !newest.is_empty() && lists.len() == 1 && held.union(&newest).all(is_exact);
-    (!are_disjoint).then_some(held)
-}
-
-fn is_exact(&(number, entry): &(u32, &[u8])) -> bool {
-    let matcher = match number {
-        TYPED_NAMES => wire::get_bytes(entry, NAME_MATCHER).ok().flatten(),
-        _ if PINS.contains(&number) => return true,
-        _ => Some(entry),
-    };
-    matcher.is_some_and(|matcher| fields_of(matcher).into_keys().eq([EXACT]))
+    // Different patterns can match the same peer, but keeping a held one could admit a revoked peer.
+    let common = Peers::from_iter(held.intersection(&newest).copied());
+    (!common.is_empty()).then_some(common)
 }
 
 /// Narrows the trust domains of a SPIFFE validator. `None` for any other validator.

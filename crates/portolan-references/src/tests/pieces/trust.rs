@@ -280,7 +280,11 @@ fn a_replaced_name_or_pin_is_revoked_and_a_first_one_passes() {
     let name =
         |peer| format!(r#"{a} match_typed_subject_alt_names {{ matcher {{ exact: "{peer}" }} }}"#);
     let pin = |hash| format!(r#"{a} verify_certificate_hash: "{hash}""#);
-    for (held, newest) in [(name("x"), name("y")), (pin("11"), pin("22"))] {
+    for (held, newest) in [
+        (name("x"), name("y")),
+        (name("x"), name("y").replace("exact", "prefix")),
+        (pin("11"), pin("22")),
+    ] {
         let narrowed = beside_a_filter(&held, &newest).unwrap();
         let text = String::from_utf8_lossy(&narrowed.secret.body()).into_owned();
         assert!(
