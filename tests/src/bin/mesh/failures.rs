@@ -44,7 +44,10 @@ pub(crate) async fn quarantine(envoy: &Path) -> Result<(), TestError> {
     mesh.expect(["old", "old"], "ACKed by 2 of 2 nodes").await?;
     mesh.set([service(old, Some("/no/such/ca.pem")), service(new, None)])
         .await?;
-    let quarantined = "ACKed by 0 of 2 nodes; withheld: quarantine: ";
+    let quarantined = concat!(
+        "ACKed by 0 of 2 nodes; NACKed by 2: Error adding/updating cluster(s) cart: Invalid path: /no/such/ca.pem; ",
+        "withheld: quarantine: "
+    );
     mesh.expect(["old", "new"], quarantined).await
 }
 

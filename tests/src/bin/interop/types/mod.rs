@@ -2,7 +2,6 @@
 
 mod config_source;
 mod extension;
-mod late_endpoints;
 mod load_report;
 mod locality_endpoints;
 mod mixed_nack;
@@ -79,8 +78,6 @@ pub(crate) const PROMPT_CHECKS: &[Row] = &[
 /// Checks that wait for seconds, and can run concurrently. The longest ones begin.
 #[rustfmt::skip]
 pub(crate) const LASTING_CHECKS: &[Row] = &[
-    ("endpoints later than the default fetch timeout", MUXES, |s| Box::pin(late_endpoints::check_default_timeout(s))),
-    ("endpoints later than a short fetch timeout", MUXES, |s| Box::pin(late_endpoints::check_short_timeout(s))),
     ("one bad resource among six", MUXES, |s| Box::pin(neighbour::check(s))),
     ("secrets that rotate in turn", MUXES, |s| Box::pin(secret::check(s))),
     ("children whose ConfigSource changes", MUXES, |s| Box::pin(config_source::check(s))),

@@ -29,11 +29,9 @@ pub(super) async fn check(stage: &mut Stage) -> Result<(), TestError> {
     let mark = stage.plane.recorder().mark();
     stage.publish(|out| fill(out, None))?;
     ends(&envoy).await?;
-    // SotW has no removal of a layer.
+    // SotW has no removal of a layer, so it gets an empty one.
     let responded = stage.plane.recorder().responses("RTDS", mark) > 0;
-    if responded != stage.bootstrap.delta {
-        return Err(format!("a response removed the layer: {responded}").into());
-    }
+    ensure(responded, "no response removed the layer")?;
     stage.publish(|out| fill(out, Some("three")))?;
     soon("the third value", || holds(&envoy, Some("three"))).await?;
 
