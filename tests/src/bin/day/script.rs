@@ -20,6 +20,8 @@ const CHURN: Duration = Duration::from_millis(350);
 const HELD: Duration = Duration::from_secs(2);
 /// The time for the last removals: draining, the grace period, and the re-send after a restart.
 const CLEAN_UP: Duration = Duration::from_secs(20);
+/// A reconnect lasts for a second after the node's last first request, and no move waits meanwhile.
+const RECONNECT: Duration = Duration::from_millis(1500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(crate) enum Incident {
@@ -120,7 +122,12 @@ impl World {
             Incident::Restarts => {
                 self.restart_proxy(random.usize(..NODES)).await?;
                 self.restart_gateway().await?;
-                self.wave(random).await?
+                let tls = random.bool();
+                let witness = self.witness(random, tls).await?;
+                sleep(RECONNECT).await;
+                let mut changed = self.wave(random).await?;
+                changed.push(witness);
+                changed
             }
             Incident::Rollback => {
                 let _quiet = noise.lock().await;
@@ -200,10 +207,7 @@ impl World {
         let mut changed = vec![culprit];
         if mistake == Mistake::LargeRegex && self.setting == Setting::Quarantine {
             // A move between the NACK and the quarantine's verdict is a stated limit. A neighbour's change arrives after the verdict.
-            let witness = self.free_tenant(random, tls).await?;
-            self.edit(witness, Edit::Toggle).await?;
-            changed.push(witness);
-            self.settle().await;
+            changed.push(self.witness(random, tls).await?);
         }
         changed.extend(self.wave(random).await?);
         sleep(if held { HELD } else { Duration::ZERO }).await;
@@ -216,10 +220,9 @@ impl World {
                 true => self.restart_proxy(random.usize(..NODES)).await?,
                 false => self.restart_gateway().await?,
             }
-            let witness = self.free_tenant(random, tls).await?;
-            self.edit(witness, Edit::Toggle).await?;
+            let witness = self.witness(random, tls).await?;
             changed.push(witness);
-            self.settle().await;
+            sleep(RECONNECT).await;
             self.audit(&[witness, culprit]).await?;
         }
         self.edit(culprit, Edit::Repair).await?;
@@ -231,6 +234,14 @@ impl World {
             self.await_warming().await?;
         }
         Ok(changed)
+    }
+
+    /// Changes the routes of a free tenant, and waits until all nodes have the change. Returns the tenant, which is reserved.
+    async fn witness(&self, random: &mut Rng, tls: bool) -> Result<usize, TestError> {
+        let witness = self.free_tenant(random, tls).await?;
+        self.edit(witness, Edit::Toggle).await?;
+        self.settle().await;
+        Ok(witness)
     }
 
     /// Ends an exception.

@@ -11,6 +11,8 @@ pub(crate) const GUARDED: &str = "/admin";
 pub(crate) const VERSION: &str = "x-version";
 /// The time that a slow cluster needs for its first health check.
 const WARMING_MS: u32 = 800;
+/// The timeout of that check. While another cluster hangs, Envoy ACKs no cluster, so a move waits for this timeout and a second.
+const CHECK_TIMEOUT_SECONDS: u8 = 2;
 
 /// The objects of a tenant that change independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,11 +108,14 @@ impl Tenant {
         );
 
         let hangs = self.mistake == Some(Mistake::HangingHealthCheck);
-        let path = format!(
-            "/health?late_head={}",
-            if hangs { 3_600_000 } else { WARMING_MS }
-        );
-        let check = (routes.backend > 0).then(|| json!({"path": path, "timeout_seconds": 250}));
+        let (response_ms, timeout_seconds) = if hangs {
+            (3_600_000, 250)
+        } else {
+            (WARMING_MS, CHECK_TIMEOUT_SECONDS)
+        };
+        let path = format!("/health?late_head={response_ms}");
+        let check =
+            (routes.backend > 0).then(|| json!({"path": path, "timeout_seconds": timeout_seconds}));
         let mut document = json!({
             "hosts": {"www": {"domain": self.domain(), "rules": rules}},
             "backends": {backend: {"endpoints": [pod.address], "health_check": check}},
