@@ -49,24 +49,6 @@ impl Endpoints {
         let slices = slices.into_iter().flatten().map(Arc::as_ref);
         load_assignment(cluster, slices, port)
     }
-
-    /// Like [`load_assignment`](Self::load_assignment), but returns `None` if the service has no slice.
-    #[must_use]
-    #[deprecated = "use `load_assignment`: without an assignment, clients keep the endpoints of a deleted service"]
-    pub fn assignment(
-        &self,
-        cluster: &str,
-        namespace: &str,
-        service: &str,
-        port: &str,
-    ) -> Option<ClusterLoadAssignment> {
-        let slices = self.0.get(&(namespace.to_owned(), service.to_owned()))?;
-        Some(load_assignment(
-            cluster,
-            slices.iter().map(Arc::as_ref),
-            port,
-        ))
-    }
 }
 
 /// The properties of an address.
@@ -171,16 +153,10 @@ mod tests {
     }
 
     #[test]
-    #[expect(deprecated, reason = "a released function")]
     fn a_service_without_slices_has_an_empty_assignment() {
         let endpoints = Endpoints::new([slice(json!([{"addresses": ["10.0.0.1"]}]))]);
-        let of = |namespace| endpoints.load_assignment("c", namespace, "web", "http");
-        assert_eq!(of("other"), build::assignment("c", []));
-        let released = |namespace| endpoints.assignment("c", namespace, "web", "http");
-        assert_eq!(
-            (released("shop"), released("other")),
-            (Some(of("shop")), None)
-        );
+        let assignment = endpoints.load_assignment("c", "other", "web", "http");
+        assert_eq!(assignment, build::assignment("c", []));
     }
 
     #[test]

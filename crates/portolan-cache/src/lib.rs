@@ -58,7 +58,6 @@
 //! the protocol engine. They neither store data on disk nor delay or check snapshots. The crate has no threads, clocks
 //! or async runtime.
 
-mod compat;
 mod contain;
 mod head;
 mod history;
@@ -72,9 +71,6 @@ mod subscription;
 mod test_waker;
 mod wake_queue;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "only exported")]
-pub use compat::Wanted;
 pub use linear_cache::{LinearCache, LinearCacheReader, LinearCacheWriter, LinearEdit};
 pub use mux_cache::{Clash, ClashObserver, MuxCache, MuxCacheBuilder, PartId};
 pub use on_demand_cache::{

@@ -22,7 +22,6 @@
 //!
 //! This crate has no protobuf messages, I/O, clocks or threads.
 
-mod compat;
 mod delivery;
 mod delivery_record;
 mod digest;
@@ -60,9 +59,6 @@ mod version;
 mod wire;
 mod xdstp;
 
-#[doc(hidden)]
-#[expect(deprecated, reason = "only exported")]
-pub use compat::{Refusal, RefusalKind};
 #[doc(hidden)]
 pub use delivery::Standing;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};

@@ -35,7 +35,6 @@
 
 mod accepted;
 mod blame;
-mod compat;
 mod error;
 mod fold;
 mod gate;

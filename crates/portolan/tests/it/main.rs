@@ -2,7 +2,6 @@
 
 mod change_times;
 mod churn;
-mod compat;
 #[cfg(feature = "schema")]
 mod defaults;
 #[cfg(feature = "schema")]
