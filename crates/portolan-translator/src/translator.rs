@@ -1,3 +1,4 @@
+use std::any::{Any, type_name};
 use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
@@ -209,31 +210,48 @@ impl<M, G> fmt::Debug for dyn BoxedTranslator<M, G> {
     }
 }
 
-/// An [`IncrementalTranslator`] whose error type is erased.
-pub(crate) trait BoxedIncremental<M, G, D>: Send + Sync {
+/// The [detail](IncrementalTranslator::Detail) of a change. Its type is erased, so that the types of the loop and of the
+/// control plane need no parameter for it.
+pub(crate) type AnyDetail = dyn Any + Send + Sync;
+
+/// An [`IncrementalTranslator`] whose error and detail types are erased.
+pub(crate) trait BoxedIncremental<M, G>: Send + Sync {
     fn translate_details_boxed(
         &self,
         model: &M,
         group: &G,
-        details: &[&D],
+        details: &[Arc<AnyDetail>],
         out: &mut SnapshotBuilder,
     ) -> Result<(), BoxError>;
 }
 
-impl<M, G: GroupKey, T: IncrementalTranslator<M, G>> BoxedIncremental<M, G, T::Detail> for T {
+impl<M, G: GroupKey, T: IncrementalTranslator<M, G>> BoxedIncremental<M, G> for T {
     fn translate_details_boxed(
         &self,
         model: &M,
         group: &G,
-        details: &[&T::Detail],
+        details: &[Arc<AnyDetail>],
         out: &mut SnapshotBuilder,
     ) -> Result<(), BoxError> {
-        self.translate_details(model, group, details, out)
+        let mut typed = Vec::with_capacity(details.len());
+        for detail in details {
+            let Some(detail) = detail.downcast_ref::<T::Detail>() else {
+                // The full translation gives the right result, so only this warning reveals the mistake.
+                tracing::warn!(
+                    ?group,
+                    expected = type_name::<T::Detail>(),
+                    "the detail of a change has the wrong type; translating all resources"
+                );
+                return Err("a detail has the wrong type".into());
+            };
+            typed.push(detail);
+        }
+        self.translate_details(model, group, &typed, out)
             .map_err(Into::into)
     }
 }
 
-impl<M, G, D> fmt::Debug for dyn BoxedIncremental<M, G, D> {
+impl<M, G> fmt::Debug for dyn BoxedIncremental<M, G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("IncrementalTranslator")
     }

@@ -47,10 +47,9 @@ use crate::ControlPlaneBuilder;
 /// You can drop the plane while its server runs, and new proxies still receive the last model. The loop ends and frees
 /// the model once the server, its discovery services and all [`Publisher`]s are dropped.
 ///
-/// `M` is the model, and `K` the key of a group. Only an [incremental translator](ControlPlaneBuilder::with_incremental_translator)
-/// uses `D`.
-pub struct ControlPlane<M, K: GroupKey, D = ()> {
-    pub(crate) publisher: Publisher<M, K, D>,
+/// `M` is the model, and `K` the key of a group.
+pub struct ControlPlane<M, K: GroupKey> {
+    pub(crate) publisher: Publisher<M, K>,
     pub(crate) snapshots: SnapshotCacheWriter<K>,
     pub(crate) xds: XdsServer,
     #[cfg(all(feature = "envoy-gate", feature = "testing"))]
@@ -70,7 +69,7 @@ impl<M: Send + Sync + 'static, K: GroupKey> ControlPlane<M, K> {
     }
 }
 
-impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
+impl<M, K: GroupKey> ControlPlane<M, K> {
     /// Replaces the model, and waits until it is published for each group that has nodes. Short for
     /// [`Publisher::publish`].
     ///
@@ -112,7 +111,6 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
     ) -> Result<Reports<K>, PublishError<K>>
     where
         M: Send + Sync + 'static,
-        D: 'static,
     {
         self.publisher.validate(model, groups).await
     }
@@ -156,7 +154,7 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
 
     /// The publisher, which passes models to the publish loop.
     #[must_use]
-    pub fn publisher(&self) -> &Publisher<M, K, D> {
+    pub fn publisher(&self) -> &Publisher<M, K> {
         &self.publisher
     }
 
@@ -175,11 +173,10 @@ impl<M, K: GroupKey, D> ControlPlane<M, K, D> {
 }
 
 #[cfg(feature = "admin")]
-impl<M, K, D> ControlPlane<M, K, D>
+impl<M, K> ControlPlane<M, K>
 where
     M: Send + Sync + 'static,
     K: GroupKey,
-    D: Send + Sync + 'static,
 {
     /// Like [`admin`](Self::admin), and accepts the commands of operators, such as `portolan rollback` and `portolan confirm`.
     /// Rollbacks, rollouts and the quarantine need `with_steering`.
@@ -201,7 +198,7 @@ where
 }
 
 // A derive would require the trait of the model too.
-impl<M, K: GroupKey, D> Clone for ControlPlane<M, K, D> {
+impl<M, K: GroupKey> Clone for ControlPlane<M, K> {
     fn clone(&self) -> Self {
         Self {
             publisher: self.publisher.clone(),
@@ -215,7 +212,7 @@ impl<M, K: GroupKey, D> Clone for ControlPlane<M, K, D> {
     }
 }
 
-impl<M, K: GroupKey, D> fmt::Debug for ControlPlane<M, K, D> {
+impl<M, K: GroupKey> fmt::Debug for ControlPlane<M, K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut fields = f.debug_struct("ControlPlane");
         fields.field("publisher", &self.publisher);

@@ -10,12 +10,11 @@ use crate::ControlPlaneBuilder;
 #[derive(Debug)]
 struct ExpectationGate(Expectations);
 
-impl<M, H, D> ControlPlaneBuilder<M, H, D>
+impl<M, H> ControlPlaneBuilder<M, H>
 where
     M: Send + Sync + 'static,
     H: NodeHash,
     H::Key: GroupKey,
-    D: Send + Sync + 'static,
 {
     /// Denies each snapshot that breaks one of these expectations. The group keeps its published configuration, and the
     /// [endpoints and secrets](crate::translator::PastDenial) that the denied change does not affect still follow the model. Default: none.

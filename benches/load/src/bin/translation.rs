@@ -147,7 +147,7 @@ async fn measure(kind: Kind, shape: Shape, least: Duration) -> Result<(), Error>
     run(plane.publisher(), shape, first, least, change).await
 }
 
-fn settings<M, D>(builder: PublishLoopBuilder<M, String, D>) -> PublishLoopBuilder<M, String, D> {
+fn settings<M>(builder: PublishLoopBuilder<M, String>) -> PublishLoopBuilder<M, String> {
     let debounce = DebounceConfig::default()
         .with_max(Duration::ZERO)
         .with_endpoint_max(Duration::ZERO);
@@ -157,8 +157,8 @@ fn settings<M, D>(builder: PublishLoopBuilder<M, String, D>) -> PublishLoopBuild
 }
 
 /// `change` gives a service the endpoints of a round.
-async fn run<M, D>(
-    publisher: &Publisher<M, String, D>,
+async fn run<M>(
+    publisher: &Publisher<M, String>,
     shape: Shape,
     model: M,
     least: Duration,

@@ -24,11 +24,10 @@ pub(super) trait Confirm: Send + Sync {
     fn flush(&self) -> BoxFuture<'_, ()>;
 }
 
-impl<M, K, D> Confirm for (Publisher<M, K, D>, SnapshotCacheWriter<K>)
+impl<M, K> Confirm for (Publisher<M, K>, SnapshotCacheWriter<K>)
 where
     M: Send + Sync + 'static,
     K: GroupKey,
-    D: Send + Sync + 'static,
 {
     fn confirm(&self, deletions: Vec<(String, DeletionId)>) -> BoxFuture<'_, Result<(), Problem>> {
         let (publisher, groups) = self;

@@ -102,15 +102,14 @@ impl Commands {
 
     /// Adds the confirmation of deletions, and keeps the publish loop running. `ControlPlane::admin_with_commands` calls it for
     /// you.
-    pub fn with_publisher<M, K, D>(
+    pub fn with_publisher<M, K>(
         mut self,
-        publisher: &Publisher<M, K, D>,
+        publisher: &Publisher<M, K>,
         groups: &SnapshotCacheWriter<K>,
     ) -> Self
     where
         M: Send + Sync + 'static,
         K: GroupKey,
-        D: Send + Sync + 'static,
     {
         self.confirm = Some(Arc::new((publisher.clone(), groups.clone())));
         self

@@ -32,7 +32,7 @@ pub enum ConfirmError {
     NotPublished(Arc<PublishReport>),
 }
 
-impl<M, G: GroupKey, D> Publisher<M, G, D> {
+impl<M, G: GroupKey> Publisher<M, G> {
     /// Publishes the model that the [guard](crate::MassDeletionGuard) denied for a group, and waits for that group's result.
     ///
     /// The call needs no model, so it also works with [`follow`](Self::follow) and after a restart with a store. It

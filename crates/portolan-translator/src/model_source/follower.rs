@@ -89,7 +89,7 @@ impl ShownFollower {
     }
 }
 
-impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Publisher<M, G, D> {
+impl<M: Send + Sync + 'static, G: GroupKey> Publisher<M, G> {
     /// Publishes each model of a source, see [`ModelSource`]. `name` identifies the source in logs, in metrics
     /// and on the fleet page.
     ///

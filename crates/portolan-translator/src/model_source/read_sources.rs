@@ -29,7 +29,7 @@ pub enum ReadError {
     },
 }
 
-impl<M, G: GroupKey, D> Publisher<M, G, D> {
+impl<M, G: GroupKey> Publisher<M, G> {
     /// Reads each [followed](Self::follow) source now, and then [flushes](Self::flush). Afterwards, the snapshots and the status of
     /// parts include each write to a source from before this call. Returns the last report of each group.
     ///

@@ -8,7 +8,7 @@ use crate::last_accepted::Denial;
 use crate::schedule::{Ending, Job};
 use crate::{Outcome, PublishReport, Revision};
 
-impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
+impl<M: Send + Sync + 'static, G: GroupKey> Running<M, G> {
     /// Records the newest model and drops unneeded ones. Must run before a job of the newest model begins.
     pub(super) fn update_kept_model(&mut self) {
         let (Some(last_accepted), Some(model)) = (&self.parts.stages.last_accepted, &self.model)

@@ -7,9 +7,9 @@ use crate::publisher::pending_changes::PendingChanges;
 use crate::tracked::{Assembly, Tracking};
 use crate::{Outcome, PublishReport, Revision};
 
-impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
+impl<M: Send + Sync + 'static, G: GroupKey> Running<M, G> {
     /// Limits the changes to the groups that have read a changed key.
-    pub(super) fn track(&mut self, revision: Revision, changes: &mut PendingChanges<G, D>) {
+    pub(super) fn track(&mut self, revision: Revision, changes: &mut PendingChanges<G>) {
         let (Some(tracking), Some(model)) = (&self.parts.stages.tracking, &self.model) else {
             return;
         };

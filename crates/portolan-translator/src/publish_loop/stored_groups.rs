@@ -7,7 +7,7 @@ use portolan_core::GroupKey;
 
 use super::Running;
 
-impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Running<M, G, D> {
+impl<M: Send + Sync + 'static, G: GroupKey> Running<M, G> {
     pub(super) fn translator_failed(&mut self, group: &G) {
         if self.parts.config.source_keeps_last_good {
             self.call_cache(|cache| cache.translation_failed(group));

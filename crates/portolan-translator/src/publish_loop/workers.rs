@@ -24,21 +24,21 @@ use crate::threads::Reservation;
 const TIME_SLICE: Duration = Duration::from_millis(10);
 
 /// The loop's handle of its workers. If it is dropped, each worker ends after its present job.
-pub(super) struct Workers<M, G: GroupKey, D> {
-    shared: Arc<Shared<M, G, D>>,
+pub(super) struct Workers<M, G: GroupKey> {
+    shared: Arc<Shared<M, G>>,
 }
 
-struct Shared<M, G: GroupKey, D> {
+struct Shared<M, G: GroupKey> {
     /// Never locked during a call of a translator, a gate, an observer or the cache.
-    jobs: Mutex<Jobs<M, G, D>>,
+    jobs: Mutex<Jobs<M, G>>,
     wake_loop: Notify,
-    stages: Arc<Stages<M, G, D>>,
+    stages: Arc<Stages<M, G>>,
     /// The origin of the times in `jobs`.
     epoch: Instant,
 }
 
-impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Workers<M, G, D> {
-    pub(super) fn new(config: &Config, stages: Arc<Stages<M, G, D>>, epoch: Instant) -> Self {
+impl<M: Send + Sync + 'static, G: GroupKey> Workers<M, G> {
+    pub(super) fn new(config: &Config, stages: Arc<Stages<M, G>>, epoch: Instant) -> Self {
         let shared = Shared {
             jobs: Mutex::new(Jobs::new(config)),
             wake_loop: Notify::new(),
@@ -51,7 +51,7 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Workers<M,
     }
 
     /// Locks the jobs and their schedule. Between two calls, a worker can end its job and begin the next one.
-    pub(super) fn jobs(&self) -> MutexGuard<'_, Jobs<M, G, D>> {
+    pub(super) fn jobs(&self) -> MutexGuard<'_, Jobs<M, G>> {
         lock(&self.shared.jobs)
     }
 
@@ -94,16 +94,16 @@ impl<M: Send + Sync + 'static, G: GroupKey, D: Send + Sync + 'static> Workers<M,
     }
 }
 
-impl<M, G: GroupKey, D> Drop for Workers<M, G, D> {
+impl<M, G: GroupKey> Drop for Workers<M, G> {
     fn drop(&mut self) {
         let model = lock(&self.shared.jobs).pause();
         drop(model);
     }
 }
 
-impl<M, G: GroupKey, D> Shared<M, G, D> {
+impl<M, G: GroupKey> Shared<M, G> {
     /// The life of a worker.
-    fn work(&self, mut input: Input<M, G, D>, thread: Reservation) {
+    fn work(&self, mut input: Input<M, G>, thread: Reservation) {
         let slice_end = self.epoch.elapsed() + TIME_SLICE;
         loop {
             let id = input.id;
@@ -125,7 +125,7 @@ impl<M, G: GroupKey, D> Shared<M, G, D> {
         self.wake_loop.notify_one();
     }
 
-    fn run(&self, input: Input<M, G, D>) -> End {
+    fn run(&self, input: Input<M, G>) -> End {
         // The closure owns the input, because the last owner of a model runs the user's destructor, which can panic too.
         let result = catch_panic(move || {
             let Input {

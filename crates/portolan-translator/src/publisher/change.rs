@@ -1,9 +1,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use portolan_core::GroupKey;
 
 use crate::debounce::Lane;
+use crate::translator::AnyDetail;
 
 /// Describes an update of the model: how urgent it is, which groups it affects, and its details for an
 /// [`IncrementalTranslator`](crate::IncrementalTranslator).
@@ -27,17 +29,17 @@ use crate::debounce::Lane;
 /// ```
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct Change<G, D = ()> {
+pub struct Change<G> {
     pub(crate) lane: Lane,
     pub(crate) groups: Option<BTreeSet<G>>,
-    pub(crate) detail: Option<D>,
+    pub(crate) detail: Option<Arc<AnyDetail>>,
     pub(crate) mass_deletion: bool,
     pub(crate) urgent: bool,
     /// Whether the caller is blocked until the change is published.
     pub(crate) awaited: bool,
 }
 
-impl<G: GroupKey, D> Change<G, D> {
+impl<G: GroupKey> Change<G> {
     /// Any resource of any group may have changed.
     pub const fn config() -> Self {
         Self::in_lane(Lane::Config)
@@ -79,8 +81,11 @@ impl<G: GroupKey, D> Change<G, D> {
 
     /// Sets the detail for an [`IncrementalTranslator`](crate::IncrementalTranslator). Default: no detail, so the loop
     /// translates all resources.
-    pub fn with_detail(mut self, detail: D) -> Self {
-        self.detail = Some(detail);
+    ///
+    /// The detail must have the translator's [`Detail`](crate::IncrementalTranslator::Detail) type. After a detail of
+    /// another type, such as a `&str` instead of a `String`, the loop logs a warning and translates all resources.
+    pub fn with_detail(mut self, detail: impl Send + Sync + 'static) -> Self {
+        self.detail = Some(Arc::new(detail));
         self
     }
 
@@ -106,7 +111,7 @@ impl<G: GroupKey, D> Change<G, D> {
     }
 }
 
-impl<G: GroupKey, D> Default for Change<G, D> {
+impl<G: GroupKey> Default for Change<G> {
     fn default() -> Self {
         Self::config()
     }

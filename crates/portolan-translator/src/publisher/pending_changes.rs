@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portolan_core::GroupKey;
 
 use crate::debounce::Lane;
+use crate::translator::AnyDetail;
 use crate::{Change, DeletionId, Revision};
 
 /// The newest revision of each kind of change.
@@ -24,7 +25,7 @@ pub(crate) struct Revisions {
 }
 
 impl Revisions {
-    fn note<G, D>(&mut self, change: &Change<G, D>, revision: Revision) {
+    fn note<G>(&mut self, change: &Change<G>, revision: Revision) {
         self.newest = revision;
         if change.detail.is_none() {
             self.note_without_detail(change.lane, revision);
@@ -60,28 +61,18 @@ impl Revisions {
 }
 
 /// The detail of one change.
-#[derive(Debug)]
-pub(crate) struct Detail<D> {
+#[derive(Clone, Debug)]
+pub(crate) struct Detail {
     pub(crate) revision: Revision,
     pub(crate) lane: Lane,
-    pub(crate) value: Arc<D>,
-}
-
-impl<D> Clone for Detail<D> {
-    fn clone(&self) -> Self {
-        Self {
-            revision: self.revision,
-            lane: self.lane,
-            value: Arc::clone(&self.value),
-        }
-    }
+    pub(crate) value: Arc<AnyDetail>,
 }
 
 /// The changes since the loop last read them.
 ///
 /// Its size is bounded: changes without details only update revisions, and the number of details is limited.
 #[derive(Debug)]
-pub(crate) struct PendingChanges<G, D> {
+pub(crate) struct PendingChanges<G> {
     /// The newest change of each lane.
     pub(crate) lanes: [Revision; Lane::ALL.len()],
     /// Whether a caller awaits one of the changes.
@@ -89,10 +80,10 @@ pub(crate) struct PendingChanges<G, D> {
     pub(crate) all_groups: Revisions,
     pub(crate) by_group: HashMap<G, Revisions>,
     /// In the order of the updates, with the affected groups; `None` for all groups.
-    pub(crate) details: Vec<(Option<BTreeSet<G>>, Detail<D>)>,
+    pub(crate) details: Vec<(Option<BTreeSet<G>>, Detail)>,
 }
 
-impl<G: GroupKey, D> PendingChanges<G, D> {
+impl<G: GroupKey> PendingChanges<G> {
     pub(crate) fn new() -> Self {
         Self {
             lanes: [Revision::NONE; Lane::ALL.len()],
@@ -111,7 +102,7 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
 
     /// Adds a change. If there are more than `limit` details, all of them are dropped, and the affected groups are
     /// translated in full.
-    pub(crate) fn add(&mut self, change: Change<G, D>, revision: Revision, limit: usize) {
+    pub(crate) fn add(&mut self, change: Change<G>, revision: Revision, limit: usize) {
         self.lanes[change.lane as usize] = revision;
         self.is_awaited |= change.awaited;
         match &change.groups {
@@ -125,7 +116,6 @@ impl<G: GroupKey, D> PendingChanges<G, D> {
         }
         if let Some(value) = change.detail {
             let lane = change.lane;
-            let value = Arc::new(value);
             let detail = Detail {
                 revision,
                 lane,
@@ -199,7 +189,7 @@ mod tests {
 
     #[test]
     fn changes_without_details_use_one_entry_per_group() {
-        let mut pending_changes = PendingChanges::<_, ()>::new();
+        let mut pending_changes = PendingChanges::new();
         for number in 1..100 {
             let group = if number % 2 == 0 { "a" } else { "b" };
             pending_changes.add(Change::config().in_groups([group]), revision(number), 10);
@@ -212,19 +202,19 @@ mod tests {
     #[test]
     fn a_change_with_a_detail_does_not_count_as_one_without() {
         let mut pending_changes = PendingChanges::new();
-        pending_changes.add(Change::<&str, _>::config().with_detail(7), revision(1), 10);
+        pending_changes.add(Change::<&str>::config().with_detail(7), revision(1), 10);
         assert_eq!(pending_changes.all_groups.newest, revision(1));
         assert_eq!(
             pending_changes.all_groups.without_detail,
             [Revision::NONE; 2]
         );
-        assert_eq!(*pending_changes.details[0].1.value, 7);
+        assert_eq!(pending_changes.details[0].1.value.downcast_ref(), Some(&7));
     }
 
     #[test]
     fn exceeding_the_limit_drops_all_details() {
         let mut pending_changes = PendingChanges::new();
-        let endpoints = |number| Change::endpoints().with_detail(number);
+        let endpoints = |number: u64| Change::endpoints().with_detail(number);
         pending_changes.add(endpoints(1), revision(1), 2);
         for number in 2..=3 {
             let change = endpoints(number).in_groups(["a"]);
@@ -248,7 +238,7 @@ mod tests {
 
     #[test]
     fn a_mass_deletion_is_allowed_only_for_affected_groups() {
-        let mut pending_changes = PendingChanges::<_, ()>::new();
+        let mut pending_changes = PendingChanges::new();
         let change = Change::config().in_groups(["a"]).allow_mass_deletion();
         pending_changes.add(change, revision(1), 10);
         pending_changes.add(Change::config(), revision(2), 10);

@@ -6,7 +6,7 @@ use crate::Change;
 const GROUPS: u32 = 100;
 
 struct Fleet {
-    schedule: Schedule<u32, ()>,
+    schedule: Schedule<u32>,
     revision: Revision,
 }
 
@@ -24,14 +24,14 @@ impl Fleet {
         fleet
     }
 
-    fn record(&mut self, change: Change<u32, ()>) {
+    fn record(&mut self, change: Change<u32>) {
         self.revision = self.revision.next();
         let mut changes = PendingChanges::new();
         changes.add(change, self.revision, 0);
         self.schedule.update(self.revision, changes);
     }
 
-    fn change(&mut self, change: Change<u32, ()>) {
+    fn change(&mut self, change: Change<u32>) {
         self.record(change);
         self.schedule.release(Duration::ZERO);
     }

@@ -74,7 +74,7 @@ impl IncrementalTranslator<Model, String> for Recorded {
 }
 
 struct Bed {
-    publisher: Publisher<Model, String, &'static str>,
+    publisher: Publisher<Model, String>,
     cache: Arc<MemoryCache>,
     translator: Recorded,
     model: Model,
@@ -176,6 +176,18 @@ async fn changes_are_applied_to_the_published_snapshot() {
             .cloned()
     };
     assert_ne!(held(&first, "b"), held(&bed.snapshot(), "b"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_detail_of_another_type_causes_a_full_translation() {
+    let mut bed = Bed::new().await;
+    bed.model.extend([("c", "1"), ("d", "1")]);
+    bed.hand_in(&["c"]);
+    let mistyped = Change::config().with_detail(String::from("d"));
+    let model = bed.model.clone();
+    bed.publisher.update_with(model, mistyped).unwrap();
+    assert_eq!(bed.flush().await.extent, Extent::Everything);
+    assert_eq!(bed.served(), ["a=1", "b=1", "c=1", "d=1"]);
 }
 
 #[tokio::test(start_paused = true)]

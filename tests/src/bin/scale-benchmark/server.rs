@@ -100,7 +100,7 @@ impl IncrementalTranslator<Model, u8> for Services {
 }
 
 struct Plane {
-    plane: ControlPlane<Model, u8, usize>,
+    plane: ControlPlane<Model, u8>,
     services: Arc<Services>,
     linear: Option<LinearCacheWriter>,
     model: Mutex<Model>,

@@ -46,7 +46,7 @@ pub struct Answer {
     pub(super) streams: Vec<StreamAnswer>,
 }
 
-impl<G: GroupKey, D> Publisher<Tables, G, D> {
+impl<G: GroupKey> Publisher<Tables, G> {
     /// Answers a question of [`Fleet::verdict`](super::fleet::Fleet::verdict) about a part
     /// [with its includes](Self::part_status_with_includes).
     ///

@@ -3,7 +3,7 @@ use portolan_core::GroupKey;
 use crate::tracked::Tables;
 use crate::{BoxError, Change, Closed, PublishError, Publisher, Reports, Revision};
 
-impl<G: GroupKey, D> Publisher<Tables, G, D> {
+impl<G: GroupKey> Publisher<Tables, G> {
     /// Changes the newest model, and waits like [`publish`](Self::publish). The reports contain the groups that the edit affects.
     ///
     /// The first edit starts with empty tables and ends the wait of connected nodes, so it must add the complete model. Edits are
@@ -30,7 +30,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
     /// Returns [`Closed`] if the loop has ended.
     pub fn queue_edit(
         &self,
-        change: Change<G, D>,
+        change: Change<G>,
         edit: impl FnOnce(&mut Tables),
     ) -> Result<Revision, Closed> {
         let _writing = self.lock_model();
@@ -58,7 +58,7 @@ impl<G: GroupKey, D> Publisher<Tables, G, D> {
     /// Returns [`PublishError::EditFailed`] like [`try_edit`](Self::try_edit), and [`PublishError::Closed`] if the loop has ended.
     pub fn try_queue_edit(
         &self,
-        change: Change<G, D>,
+        change: Change<G>,
         edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
     ) -> Result<Revision, PublishError<G>> {
         let _writing = self.lock_model();

@@ -9,8 +9,8 @@ use portolan_core::{GroupKey, Reference};
 use super::error::TestEnvoyError;
 use crate::ControlPlane;
 
-pub(super) fn ensure_none<M, K: GroupKey, D>(
-    plane: &ControlPlane<M, K, D>,
+pub(super) fn ensure_none<M, K: GroupKey>(
+    plane: &ControlPlane<M, K>,
     group: &K,
 ) -> Result<(), TestEnvoyError> {
     let Some(snapshot) = plane.snapshots().get(group) else {

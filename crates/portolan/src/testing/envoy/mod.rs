@@ -72,18 +72,18 @@ const DIAGNOSIS_TIME: Duration = Duration::from_secs(5);
 /// The xDS server and the admin interface listen on loopback ports, without TLS. Listeners bind the addresses that
 /// your translator gives them; take these from [`free_address`]. Any Tokio runtime works, unless its clock is paused.
 ///
-/// `M`, `K` and `D` are those of the [`ControlPlane`].
+/// `M` and `K` are those of the [`ControlPlane`].
 #[must_use = "dropping it kills Envoy"]
-pub struct TestEnvoy<M, K: GroupKey = String, D = ()> {
+pub struct TestEnvoy<M, K: GroupKey = String> {
     process: Process,
     admin: Admin,
     streams: Streams,
     activation: Activation,
-    plane: ControlPlane<M, K, D>,
+    plane: ControlPlane<M, K>,
     _server: JoinSet<()>,
 }
 
-impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
+impl<M, K: GroupKey> TestEnvoy<M, K> {
     /// Starts an Envoy that identifies itself as `node`, and waits until it has connected to `plane` over delta ADS.
     /// If the plane already has a model, this also waits until that model is [applied](Self::applied).
     ///
@@ -92,7 +92,7 @@ impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
     ///
     /// # Errors
     /// Envoy is not installed, the node ID is in use, or any error of [`applied`](Self::applied).
-    pub async fn start(plane: &ControlPlane<M, K, D>, node: Node) -> Result<Self, TestEnvoyError> {
+    pub async fn start(plane: &ControlPlane<M, K>, node: Node) -> Result<Self, TestEnvoyError> {
         Self::start_with(plane, node, |bootstrap| bootstrap).await
     }
 
@@ -114,7 +114,7 @@ impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
     /// # Errors
     /// Like [`start`](Self::start). If Envoy rejects the bootstrap, the error quotes its log.
     pub async fn start_with(
-        plane: &ControlPlane<M, K, D>,
+        plane: &ControlPlane<M, K>,
         node: Node,
         edit: impl FnOnce(Bootstrap) -> Bootstrap,
     ) -> Result<Self, TestEnvoyError> {
@@ -238,7 +238,7 @@ impl<M, K: GroupKey, D> TestEnvoy<M, K, D> {
     }
 }
 
-impl<M, K: GroupKey, D> Drop for TestEnvoy<M, K, D> {
+impl<M, K: GroupKey> Drop for TestEnvoy<M, K> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!(
@@ -250,7 +250,7 @@ impl<M, K: GroupKey, D> Drop for TestEnvoy<M, K, D> {
     }
 }
 
-impl<M, K: GroupKey, D> fmt::Debug for TestEnvoy<M, K, D> {
+impl<M, K: GroupKey> fmt::Debug for TestEnvoy<M, K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TestEnvoy")
             .field("node_id", &self.streams.node_id)
