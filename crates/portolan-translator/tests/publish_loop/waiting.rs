@@ -2,7 +2,7 @@
 
 use portolan_core::{DeliverySink, Generation, Node, Settlement, ViewId};
 use portolan_translator::{
-    Change, NodeOutcome, Outcome, PublishLoop, Publishing, Rollout, WaitError, WaitScope,
+    Change, NodeOutcome, Outcome, PublishLoop, Publishing, WaitError, WaitReport, WaitScope,
     WatchedGroups,
 };
 use tokio::task::{JoinHandle, yield_now};
@@ -32,7 +32,10 @@ impl Bed {
     }
 
     /// Starts a wait with a deadline of ten seconds.
-    pub(crate) async fn start_wait(&self, scope: WaitScope<String>) -> JoinHandle<Rollout<String>> {
+    pub(crate) async fn start_wait(
+        &self,
+        scope: WaitScope<String>,
+    ) -> JoinHandle<WaitReport<String>> {
         let publisher = self.publisher.clone();
         let waiting = tokio::spawn(async move { publisher.wait(scope, ms(10_000)).await.unwrap() });
         yield_now().await;
@@ -40,7 +43,7 @@ impl Bed {
     }
 }
 
-pub(crate) fn outcomes(waited: &Rollout<String>) -> Vec<String> {
+pub(crate) fn outcomes(waited: &WaitReport<String>) -> Vec<String> {
     let nodes = waited.nodes();
     nodes
         .map(|(group, node, outcome)| format!("{group}/{node} {outcome}"))

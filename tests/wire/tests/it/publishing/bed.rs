@@ -7,7 +7,7 @@ use portolan::core::well_known::ENDPOINT;
 use portolan::core::{Node, NodeHash, Peer, SnapshotBuilder, StreamError};
 use portolan::translator::{
     BoxError, DeliveryTracker, GroupWatch, PublishLoop, PublishLoopBuilder, PublishReport,
-    Publisher, Rollout, Translator, WaitScope,
+    Publisher, Translator, WaitReport, WaitScope,
 };
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{Client, Pair, Setup};
@@ -172,7 +172,7 @@ impl Plane {
     }
 
     /// Publishes a model, and starts to wait for all nodes for ten seconds. Returns after the publication.
-    pub(crate) async fn roll_out(&self, model: Model) -> JoinHandle<Rollout<String>> {
+    pub(crate) async fn roll_out(&self, model: Model) -> JoinHandle<WaitReport<String>> {
         self.publisher.update(model).unwrap();
         let publisher = self.publisher.clone();
         let deadline = Duration::from_secs(10);
@@ -205,7 +205,7 @@ impl Translator<Model, String> for EndpointTranslator {
 }
 
 /// The outcome of a publication at each node, as text.
-pub(crate) fn outcomes(rollout: &Rollout<String>) -> Vec<String> {
+pub(crate) fn outcomes(rollout: &WaitReport<String>) -> Vec<String> {
     let nodes = rollout.nodes();
     nodes
         .map(|(_, node, outcome)| format!("{node} {outcome}"))
