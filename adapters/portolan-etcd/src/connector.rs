@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,32 +125,27 @@ impl Connector {
     }
 }
 
-/// Returns the credentials for an attempt. It only runs in the task of the attempt, so no caller sees its panic.
+/// Returns the credentials for an attempt.
 #[derive(Clone)]
-pub(crate) struct OptionsReader(Arc<AssertUnwindSafe<Box<ReadOptions>>>);
+pub(crate) struct OptionsReader(Arc<ReadOptions>);
 
 impl OptionsReader {
     pub(crate) fn fixed(options: ConnectOptions) -> Self {
-        Self::new(Box::new(move || ready(Ok(options.clone())).boxed()))
+        Self(Arc::new(move || ready(Ok(options.clone())).boxed()))
     }
 
     pub(crate) fn blocking(
         read: impl Fn() -> Result<ConnectOptions, BoxError> + Send + Sync + 'static,
     ) -> Self {
         let read = Arc::new(read);
-        Self::new(Box::new(move || {
+        Self(Arc::new(move || {
             let read = Arc::clone(&read);
             async move { spawn_blocking(move || read()).await? }.boxed()
         }))
     }
 
-    fn new(read: Box<ReadOptions>) -> Self {
-        Self(Arc::new(AssertUnwindSafe(read)))
-    }
-
     async fn read(&self) -> Result<ConnectOptions, BoxError> {
-        let AssertUnwindSafe(read) = &*self.0;
-        read().await
+        self.0().await
     }
 }
 

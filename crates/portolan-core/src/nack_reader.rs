@@ -1,5 +1,4 @@
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use crate::Name;
@@ -7,18 +6,18 @@ use crate::internal::catch_panic;
 
 type Read = dyn Fn(&str) -> Vec<String> + Send + Sync;
 
-/// The function of [`ResourceType::with_nack_reader`](crate::ResourceType::with_nack_reader). Its wrapper keeps `ResourceType`
-/// unwind safe, which programs can rely on.
-pub(crate) struct NackReader(AssertUnwindSafe<Arc<Read>>);
+/// The function of [`ResourceType::with_nack_reader`](crate::ResourceType::with_nack_reader).
+#[derive(Clone)]
+pub(crate) struct NackReader(Arc<Read>);
 
 impl NackReader {
     pub(crate) fn new(read: impl Fn(&str) -> Vec<String> + Send + Sync + 'static) -> Self {
-        Self(AssertUnwindSafe(Arc::new(read)))
+        Self(Arc::new(read))
     }
 
     /// Returns a reader that passes the message of each panic to `report`.
     pub(crate) fn reporting(self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        let read = self.0.0;
+        let read = self.0;
         Self::new(move |message| {
             catch_panic(|| read(message))
                 .inspect_err(|panic| report(panic))
@@ -28,15 +27,8 @@ impl NackReader {
 
     /// The names in a message. A client chooses the message, so a panic of the function only means that there are none.
     pub(crate) fn read(&self, message: &str) -> Vec<Name> {
-        let read: &Read = &**self.0;
-        let names = catch_panic(|| read(message)).unwrap_or_default();
+        let names = catch_panic(|| self.0(message)).unwrap_or_default();
         names.into_iter().map(Name::from).collect()
-    }
-}
-
-impl Clone for NackReader {
-    fn clone(&self) -> Self {
-        Self(AssertUnwindSafe(Arc::clone(&self.0.0)))
     }
 }
 

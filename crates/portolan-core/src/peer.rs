@@ -1,7 +1,6 @@
 use std::any::{Any, type_name};
 use std::fmt;
 use std::net::SocketAddr;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -75,10 +74,10 @@ impl Peer {
     /// ```
     #[must_use]
     pub fn with_extension<T: Send + Sync + 'static>(mut self, value: T) -> Self {
-        self.extensions.retain(|old| !old.value.0.is::<T>());
+        self.extensions.retain(|old| !old.value.is::<T>());
         self.extensions.push(Extension {
             type_name: type_name::<T>(),
-            value: AssertUnwindSafe(Arc::new(value)),
+            value: Arc::new(value),
         });
         self
     }
@@ -86,7 +85,7 @@ impl Peer {
     /// The value of this type, see [`with_extension`](Self::with_extension).
     #[must_use]
     pub fn extension<T: 'static>(&self) -> Option<&T> {
-        let mut values = self.extensions.iter().map(|extension| &*extension.value.0);
+        let mut values = self.extensions.iter().map(|extension| &*extension.value);
         values.find_map(|value| value.downcast_ref())
     }
 
@@ -135,23 +134,15 @@ impl PartialEq for Peer {
 }
 
 /// A value of the user. A peer only hands out shared references to it.
+#[derive(Clone)]
 struct Extension {
     type_name: &'static str,
-    value: AssertUnwindSafe<Arc<dyn Any + Send + Sync>>,
-}
-
-impl Clone for Extension {
-    fn clone(&self) -> Self {
-        Self {
-            type_name: self.type_name,
-            value: AssertUnwindSafe(Arc::clone(&self.value.0)),
-        }
-    }
+    value: Arc<dyn Any + Send + Sync>,
 }
 
 impl PartialEq for Extension {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.value.0, &other.value.0)
+        Arc::ptr_eq(&self.value, &other.value)
     }
 }
 

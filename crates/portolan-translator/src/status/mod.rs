@@ -9,7 +9,6 @@ mod problem;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use portolan_core::internal::lock;
@@ -58,10 +57,7 @@ impl PublishStatus {
 
     /// Adds the results of a function to the problems. Only the first call has an effect.
     #[doc(hidden)]
-    pub fn show_server_problems(
-        &self,
-        read: impl Fn() -> Vec<Problem> + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
-    ) {
+    pub fn show_server_problems(&self, read: impl Fn() -> Vec<Problem> + Send + Sync + 'static) {
         self.0.show_server_problems(ServerProblems(Box::new(read)));
     }
 
@@ -109,14 +105,12 @@ impl fmt::Debug for PublishStatus {
 type Origins = BTreeMap<(TypeUrl, Name), (&'static str, Arc<str>)>;
 
 /// Reads the problems that only the server or its cache knows. This crate does not depend on the server.
-pub(crate) struct ServerProblems(
-    Box<dyn Fn() -> Vec<Problem> + Send + Sync + UnwindSafe + RefUnwindSafe>,
-);
+pub(crate) struct ServerProblems(Box<dyn Fn() -> Vec<Problem> + Send + Sync>);
 
 impl ServerProblems {
     fn of_withheld_trust<G: GroupKey>(cache: &Arc<dyn SnapshotWriter<G>>) -> Self {
-        // A status must not keep the cache alive, and only reads from it.
-        let cache = AssertUnwindSafe(Arc::downgrade(cache));
+        // A status must not keep the cache alive.
+        let cache = Arc::downgrade(cache);
         Self(Box::new(move || {
             let groups = cache.upgrade().map(|cache| cache.withheld_trust());
             let mut problems = Vec::new();
@@ -135,7 +129,7 @@ impl fmt::Debug for ServerProblems {
 }
 
 /// A [`Board`], whatever its group keys are.
-pub(crate) trait AnyBoard: Send + Sync + RefUnwindSafe {
+pub(crate) trait AnyBoard: Send + Sync {
     fn problems(&self) -> Vec<Problem>;
 
     fn show_server_problems(&self, problems: ServerProblems);
@@ -161,8 +155,7 @@ pub(crate) struct Board<G> {
     sources: Mutex<Vec<ShownFollower>>,
     server: OnceLock<ServerProblems>,
     withheld_trust: ServerProblems,
-    /// It is only read from here.
-    tracked: AssertUnwindSafe<Weak<Groups<G>>>,
+    tracked: Weak<Groups<G>>,
 }
 
 #[derive(Debug)]
@@ -191,7 +184,7 @@ impl<G: GroupKey> Board<G> {
             advisories: advisories::Advisories::new(),
             sources: Mutex::default(),
             server: OnceLock::new(),
-            tracked: AssertUnwindSafe(tracked.map(Arc::downgrade).unwrap_or_default()),
+            tracked: tracked.map(Arc::downgrade).unwrap_or_default(),
             withheld_trust: ServerProblems::of_withheld_trust(cache),
         }
     }
