@@ -121,9 +121,7 @@ fn skipped_check(text: &str) -> Result<SkippedCheck, String> {
         None => (text, None),
     };
     // `unreferenced` never stops a deployment, and the folders set its policy.
-    let all = FindingKind::ALL
-        .into_iter()
-        .chain([FindingKind::Shadowed, FindingKind::NoEffect]);
+    let all = FindingKind::ALL.iter().copied();
     let kinds: Vec<_> = all
         .filter(|kind| *kind != FindingKind::Unreferenced)
         .collect();

@@ -96,8 +96,8 @@ pub enum FindingKind {
 }
 
 impl FindingKind {
-    /// All kinds except [`Shadowed`](Self::Shadowed) and [`NoEffect`](Self::NoEffect).
-    pub const ALL: [Self; 10] = [
+    /// All kinds. A later release can add more.
+    pub const ALL: &[Self] = &[
         Self::Missing,
         Self::Unreferenced,
         Self::DuplicateName,
@@ -108,6 +108,8 @@ impl FindingKind {
         Self::NoServiceName,
         Self::Schema,
         Self::Structure,
+        Self::Shadowed,
+        Self::NoEffect,
     ];
 
     pub(crate) const fn highest_severity(self) -> Severity {

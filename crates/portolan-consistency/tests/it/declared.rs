@@ -104,7 +104,7 @@ fn resources_of_an_external_type_are_found() {
 fn b74_only_the_refuse_policy_refuses_a_snapshot() {
     let clusters = snapshot([eds_cluster("c")]);
     assert!(!checks().check(&clusters).is_denied());
-    for kind in FindingKind::ALL {
+    for &kind in FindingKind::ALL {
         let checks = checks().with_policy(kind, Policy::Deny);
         assert_eq!(
             checks.check(&clusters).is_denied(),

@@ -88,7 +88,7 @@ fn found(text: &str) -> Option<Ours> {
     if kind == "nothing" {
         return Some(Ours::FindsNothing);
     }
-    let kinds = FindingKind::ALL.into_iter();
+    let kinds = FindingKind::ALL.iter().copied();
     kinds
         .map(|known| (known.to_string(), known))
         .find(|(word, _)| word == kind)
