@@ -202,12 +202,10 @@ fn texts(value: &Value, field: &str) -> Vec<String> {
     list(value, field).iter().map(text).collect()
 }
 
-/// The first `max` edits, and the number of the others. A control plane before 0.1.5 has only an entry for each route.
+/// The first `max` edits, and the number of the others.
 fn edits_of(impact: &Value, max: usize) -> (&[Value], usize) {
-    let (all, omitted) = match impact.get("edits") {
-        Some(_) => (list(impact, "edits"), count(impact, "omitted_edits")),
-        None => (list(impact, "changes"), count(impact, "omitted")),
-    };
+    let all = list(impact, "edits");
+    let omitted = count(impact, "omitted_edits");
     let (shown, rest) = all.split_at(all.len().min(max));
     (shown, omitted.saturating_add(rest.len()))
 }

@@ -13,7 +13,7 @@ use super::unfollowed::unfollowed_sources;
 use crate::files::FileOptions;
 use crate::findings::some_of;
 use crate::print::{complain, print_json, say};
-use crate::remote::{Remote, RemoteArgs, encode, uncoded};
+use crate::remote::{Remote, RemoteArgs, encode};
 use crate::terminal::escape;
 
 /// The number of earlier routes that are shown without `--all`.
@@ -171,7 +171,7 @@ impl RequestArgs {
 }
 
 fn code_of(step: &Value) -> Option<&str> {
-    step["code"].as_str().or_else(|| uncoded::step(step))
+    step["code"].as_str()
 }
 
 fn describe(explanation: &Value, shows_all: bool) -> String {

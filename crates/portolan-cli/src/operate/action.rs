@@ -7,7 +7,6 @@
 use std::io::{BufRead as _, Read as _};
 use std::time::Duration;
 
-use http::StatusCode;
 use portolan::admin::api::CommandReport;
 use serde_json::{Value, json};
 
@@ -57,7 +56,8 @@ impl Action {
             self.body["time"] = at.resolve(remote).await?.into();
         }
         let path = format!("commands/{}", self.route);
-        let answer = self.preview(&path, remote).await?;
+        self.body["dry_run"] = true.into();
+        let answer = remote.post(&path, &self.body).await?;
         let preview: CommandReport = typed(&answer)?;
         if !json {
             describe(&preview).print();
@@ -107,26 +107,6 @@ impl Action {
         Ok(exit)
     }
 
-    async fn preview(&mut self, path: &str, remote: &mut Remote) -> Result<Value, Failure> {
-        self.body["dry_run"] = true.into();
-        let answer = remote.post(path, &self.body).await;
-        if !is_invalid(&answer) || self.body["read_source"] != true {
-            return answer;
-        }
-        // An earlier release rejects the fields that it does not know. A second dry run shows whether they were the cause.
-        if let Some(fields) = self.body.as_object_mut() {
-            fields.remove("read_source");
-            fields.remove("force");
-        }
-        let answer = remote.post(path, &self.body).await;
-        if !is_invalid(&answer) {
-            eprintln!(
-                "WARNING: this control plane is of an earlier release, so it may not have read the last changes of the source"
-            );
-        }
-        answer
-    }
-
     /// Asks the questions, and adds the author and the reason.
     fn sign(&mut self) -> Result<(), Failure> {
         let mut reason = self.args.reason.take();
@@ -144,10 +124,6 @@ impl Action {
         };
         Ok(())
     }
-}
-
-fn is_invalid(answer: &Result<Value, Failure>) -> bool {
-    matches!(answer, Err(failure) if failure.status == Some(StatusCode::BAD_REQUEST))
 }
 
 fn confirm() -> Result<(), Failure> {

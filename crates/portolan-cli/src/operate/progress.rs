@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Exit;
 use super::output::{Lines, count};
-use crate::remote::{Remote, encode, uncoded};
+use crate::remote::{Remote, encode};
 
 const INTERVAL: Duration = Duration::from_millis(400);
 
@@ -171,8 +171,7 @@ fn only_waits_for_secrets(progress: &ProgressJson) -> bool {
 }
 
 fn waits_for_secrets(node: &NamedReason) -> bool {
-    let code = node.code.as_deref().or_else(|| uncoded::waiting_node(node));
-    code == Some(WAITS_FOR_SECRETS)
+    node.code.as_deref() == Some(WAITS_FOR_SECRETS)
 }
 
 fn summary(progress: &ProgressJson) -> String {

@@ -47,11 +47,9 @@ pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<E
         status.narrow(group, details.problems);
         let steering = remote.read(&format!("steering/{}", encode(group))).await;
         status.rollouts = steering.into_iter().filter_map(own_rollout).collect();
-        // The notes of the fleet name only some of their groups. An earlier release lacks this route.
-        let progress = remote
-            .read(&format!("progress?group={}", encode(group)))
-            .await;
-        let progress: ProgressJson = progress.unwrap_or_default();
+        // The notes of the fleet name only some of their groups.
+        let path = format!("progress?group={}", encode(group));
+        let progress: ProgressJson = remote.read(&path).await?;
         status.fleet.notes = progress.notes;
     }
     let exit = status.judge();

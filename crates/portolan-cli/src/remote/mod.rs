@@ -2,7 +2,6 @@
 
 mod clock;
 pub(crate) mod tls;
-pub(crate) mod uncoded;
 
 use std::error::Error;
 use std::path::PathBuf;

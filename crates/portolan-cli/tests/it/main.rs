@@ -7,8 +7,8 @@
 
 mod bootstrap;
 mod check;
+mod codes;
 mod deploy;
-mod earlier_server;
 mod etcd;
 mod explain;
 mod exposure;
