@@ -55,7 +55,6 @@ fn main() -> Result<(), portolan::prelude::BoxError> {
     let name_is_no_utf8 = "INSERT INTO archives VALUES (CAST(x'ff' AS TEXT), 0, x'')";
     rusqlite::Connection::open("state.db")?.execute(name_is_no_utf8, [])?;
     drop(DiskStore::open("state.db")?);
-    DiskStore::downgrade("state.db")?;
     let query = "SELECT count(*) FROM archives";
     let groups: i64 = rusqlite::Connection::open("state.db")?.query_row(query, [], |row| row.get(0))?;
     assert_eq!(groups, 0);

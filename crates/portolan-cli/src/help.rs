@@ -29,7 +29,6 @@ const EXAMPLES: &[&str] = &[
     "release-quarantine edge",
     "end-delays edge",
     "resend-nacked --node edge-1",
-    "downgrade-store state.db",
     "completions fish > ~/.config/fish/completions/portolan.fish",
 ];
 

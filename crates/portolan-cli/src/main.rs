@@ -4,7 +4,6 @@
 
 mod bootstrap;
 mod check;
-mod downgrade_store;
 mod explain;
 mod export;
 mod files;
@@ -40,7 +39,6 @@ enum Command {
     Bootstrap(bootstrap::Args),
     #[command(flatten)]
     Operate(operate::Command),
-    DowngradeStore(downgrade_store::Args),
     /// Prints the completions for a shell. For bash: `source <(portolan completions bash)`.
     Completions {
         /// The shell.
@@ -64,7 +62,6 @@ fn main() -> ExitCode {
         Command::Export(args) => return export::run(args),
         Command::Bootstrap(args) => return bootstrap::run(args),
         Command::Operate(command) => return operate::run(command),
-        Command::DowngradeStore(args) => return downgrade_store::run(&args),
         Command::Completions { shell } => completions(shell),
         Command::Reference => reference::page(&Command::command()),
     };

@@ -33,7 +33,6 @@ const LINES: &[&str] = &[
     "completions powershell",
     "completions zsh",
     "reference",
-    "downgrade-store a",
     "serve dir --bootstrap ../../deploy/compose/envoy.yaml --expect b --rollout 25% --check-error-rates --allow-idle-canaries",
     "check a --bootstrap ../../deploy/compose/envoy.yaml --expect b",
     "export dir --to a --bootstrap ../../deploy/compose/envoy.yaml",

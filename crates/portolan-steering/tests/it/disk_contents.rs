@@ -63,7 +63,7 @@ pub(crate) fn bodies(snapshot: &Snapshot) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn equal_resources_and_hosts_are_stored_once_and_a_downgrade_copies_them() {
+async fn equal_resources_and_hosts_are_stored_once() {
     let directory = tempdir().unwrap();
     let replica = Replica::start(on_disk(&directory));
     for first in 0..40 {
@@ -76,13 +76,6 @@ async fn equal_resources_and_hosts_are_stored_once_and_a_downgrade_copies_them()
         3 * services + routes + name_of_routes
     );
 
-    let file = directory.path().join("db");
-    let shared_size = fs::metadata(&file).unwrap().len();
-    for _ in 0..2 {
-        DiskStore::downgrade(&file).unwrap();
-        assert_eq!(number(&directory, "PRAGMA user_version"), 1);
-    }
-    assert!(fs::metadata(&file).unwrap().len() > 2 * shared_size);
     let replica = Replica::start(on_disk(&directory));
     assert!(!replica.holds().contains(&HoldCause::StoreDamaged));
     for first in 0..40 {
@@ -129,19 +122,6 @@ async fn restored_route_configurations_and_empty_types_equal_the_published_ones(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_downgrade_refuses_a_store_that_is_in_use() {
-    let directory = tempdir().unwrap();
-    let file = directory.path().join("db");
-    let replica = Replica::start(on_disk(&directory));
-    publish(&replica, "g", &sidecar(0, 0));
-    let error = DiskStore::downgrade(&file).unwrap_err().to_string();
-    assert!(error.contains("a process has the file open"), "{error}");
-    publish(&replica, "g", &sidecar(0, 1));
-    stop(replica).await;
-    DiskStore::downgrade(&file).unwrap();
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_continued_log_follows_the_setting_for_secrets_of_the_new_process() {
     let start = |directory: &Path, stores_secrets| {
         let mut steering = on_disk(directory);
@@ -163,20 +143,6 @@ async fn a_continued_log_follows_the_setting_for_secrets_of_the_new_process() {
         let restored = start(directory.path(), true).0.get(&"g".to_owned());
         assert_eq!(restored.unwrap().set(&SECRET).is_some(), stores_secrets);
     }
-}
-
-#[test]
-fn a_downgrade_refuses_other_files_and_creates_none() {
-    let directory = tempdir().unwrap();
-    let file = directory.path().join("db");
-    let error = || DiskStore::downgrade(&file).unwrap_err().to_string();
-    assert!(error().starts_with(file.to_str().unwrap()));
-    assert!(!file.exists());
-    let execute = |sql| Connection::open(&file).unwrap().execute_batch(sql).unwrap();
-    execute("CREATE TABLE other (a)");
-    assert!(error().contains("not a store"));
-    execute("PRAGMA user_version = 3");
-    assert!(error().contains("format 3 is not supported"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -217,8 +183,6 @@ async fn a_damaged_content_costs_only_the_groups_that_have_it() {
         let replica = Replica::start(Steering::builder().with_disk(checked_before));
         assert!(replica.0.get(&"first".to_owned()).is_none(), "{fault}");
         stop(replica).await;
-        let error = DiskStore::downgrade(&file).unwrap_err().to_string();
-        assert!(error.contains(r#"the group "first" is damaged"#), "{error}");
 
         let replica = Replica::start(on_disk(&directory));
         assert!(

@@ -115,7 +115,6 @@ async fn a_damaged_resource_costs_exactly_the_configurations_that_need_it() {
             }
             stop(replica).await;
         }
-        DiskStore::downgrade(directory.path().join("db")).unwrap();
     }
 }
 

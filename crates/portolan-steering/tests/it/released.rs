@@ -156,15 +156,12 @@ fn the_ids_of_configurations_are_those_of_the_release() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_store_of_format_1_opens_whole_before_and_after_each_conversion() {
+async fn a_disk_store_of_format_1_opens_whole_before_and_after_its_conversion() {
     let directory = tempdir().unwrap();
     let file = directory.path().join("state.db");
     fs::write(&file, fs::read(data("state.db")).unwrap()).unwrap();
     assert_opens_whole(&file).await;
     assert_eq!(format_of(&file), 2);
-    assert_opens_whole(&file).await;
-    DiskStore::downgrade(&file).unwrap();
-    assert_eq!(format_of(&file), 1);
     assert_opens_whole(&file).await;
 }
 
@@ -177,22 +174,16 @@ async fn a_disk_store_of_format_2_opens_whole() {
     assert_opens_whole(&file).await;
 }
 
-/// The child converts the file back and forth, group by group.
+/// The child converts the file to format 2, group by group.
 #[tokio::test(start_paused = true)]
 async fn kill_9_during_a_conversion_loses_nothing() {
     const FILE: &str = "PORTOLAN_CONVERTED_STORE";
     if let Ok(file) = std::env::var(FILE) {
-        for _ in 0..1000 {
-            DiskStore::downgrade(&file).unwrap();
-            let release = Release::start(Steering::builder().with_disk(open(&file))).await;
-            for (group, _) in HISTORIES {
-                let model = model(group);
-                eprintln!("writing {group}");
-                release.publish(group, model).await;
-            }
-            drop(release);
-            settle().await;
-            eprintln!("downgrading");
+        let release = Release::start(Steering::builder().with_disk(open(&file))).await;
+        for (group, _) in HISTORIES {
+            let model = model(group);
+            eprintln!("writing {group}");
+            release.publish(group, model).await;
         }
         return;
     }
@@ -213,14 +204,11 @@ async fn kill_9_during_a_conversion_loses_nothing() {
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
-        let line = lines.nth(kill as usize % 5).unwrap().unwrap();
+        let line = lines.nth(kill as usize % HISTORIES.len()).unwrap().unwrap();
         std::thread::sleep(Duration::from_micros(random.u64(..5_000)));
         child.kill().unwrap();
         child.wait().unwrap();
-        assert!(
-            line.starts_with("writing") || line == "downgrading",
-            "{line}"
-        );
+        assert!(line.starts_with("writing"), "{line}");
         assert_opens_whole(&file).await;
     }
 }
