@@ -128,7 +128,6 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-cache",
             "portolan-core",
             "portolan-engine",
-            "portolan-envoy-gate",
             "portolan-resources",
             "portolan-server",
             "portolan-types",

@@ -44,18 +44,10 @@
 //!
 //! # Limitations
 //! The simulation uses neither protobuf nor gRPC, so it tests neither encoding nor transport. The feature `testbed` adds a
-//! control plane for external conformance harnesses, as a module and a binary. The crate `portolan-envoy-gate` validates snapshots
-//! with a real Envoy.
-
-#![cfg_attr(docsrs, feature(doc_cfg))]
+//! control plane for external conformance harnesses, as a module and a binary.
 
 mod client;
 pub mod conformance;
-/// The former path of the crate `portolan-envoy-gate`.
-#[cfg(feature = "envoy-gate")]
-pub mod envoy_gate {
-    pub use portolan_envoy_gate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
-}
 pub mod fixture;
 mod pair;
 mod test_source;

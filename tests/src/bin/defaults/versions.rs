@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use portolan::core::Snapshot;
+use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan::prelude::*;
 use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::config::route::v3::CookieMatcher;
 use portolan::types::envoy::r#type::matcher::v3::StringMatcher;
 use portolan::types::envoy::r#type::matcher::v3::string_matcher::MatchPattern;
-use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
 use portolan_tests::{
     Backend, Bootstrap, Envoy, EnvoyVersion, Program, Runner, TestControlPlane, TestError, ensure,
     eventually, get,

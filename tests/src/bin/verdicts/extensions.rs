@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use portolan::core::Snapshot;
+use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan_files::missing_extensions;
-use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
 use portolan_tests::{Envoy, TestError, ensure};
 use serde_json::Value;
 

@@ -22,8 +22,8 @@ use std::time::Duration;
 use clap::Parser;
 use portolan::consistency::schema::Validator;
 use portolan::consistency::{Checks, Severity};
+use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan::resources::EnvoyReferences;
-use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
 use portolan_tests::{Built, EnvoyVersion, Runner, Selection, TestError, ensure};
 
 use crate::case::{Case, Envoys, Ours};

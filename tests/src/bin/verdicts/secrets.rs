@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan::consistency::Checks;
+use portolan::envoy_gate::{EnvoyGate, Verdict};
 use portolan::prelude::*;
 use portolan::resources::EnvoyReferences;
 use portolan::steering::{DiskStore, Steering};
@@ -15,7 +16,6 @@ use portolan::types::envoy::config::listener::v3::Listener;
 use portolan::types::envoy::extensions::filters::http::api_key_auth::v3::ApiKeyAuth;
 use portolan::types::xds::r#type::v3::TypedStruct;
 use portolan_files::from_json;
-use portolan_testkit::envoy_gate::{EnvoyGate, Verdict};
 use portolan_tests::{Bootstrap, Envoy, TestError, ensure, eventually};
 use prost::Name as _;
 use serde_json::{Value, json};

@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use portolan::envoy_gate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Resource, Snapshot};
 use portolan_resources::{AddTyped, build};
-use portolan_testkit::envoy_gate::{EnvoyGate, EnvoyGateError, Rejection, Verdict};
 use tempfile::TempDir;
 
 /// A program that finds the path of the bootstrap in its last argument, as `$file`. A child process writes it. If this
