@@ -7,7 +7,7 @@ use portolan_core::{Name, Resource, ResourceSet, TypeUrl, Version, View};
 use crate::client::{Client, TypeState};
 use crate::response::version;
 
-/// The resources of one type that a client subscribes to. See [`Session::holdings`](crate::Session::holdings).
+/// The resources of one type that a client subscribes to.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Holdings {
