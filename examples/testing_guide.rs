@@ -8,7 +8,6 @@
 
 use std::net::SocketAddr;
 
-use portolan::build::gateway::HttpRouteExt;
 use portolan::explain::{Expectation, Expectations, HttpRequest, RequestOutcome};
 use portolan::prelude::*;
 use portolan::testing::{self, TestEnvoy, Translation};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use portolan::build::grpc::*;
 use portolan::prelude::*;
 use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan::types::envoy::config::listener::v3::Listener;

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
-use portolan::resources::build::{self, all_setters::InitialFetchExt, setters::*};
+use portolan::resources::build::{self, all_setters::*};
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::cluster::v3::cluster::TransportSocketMatch;
 use portolan::types::envoy::config::core::v3::Node;

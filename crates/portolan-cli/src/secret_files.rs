@@ -7,7 +7,7 @@ use std::error::Error;
 use std::fs;
 use std::path::Path;
 
-use portolan::resources::build::{self, setters::*};
+use portolan::resources::build::{self, all_setters::*};
 use portolan::types::Any;
 use portolan::types::envoy::config::core::v3::DataSource;
 use portolan::types::envoy::config::core::v3::data_source::Specifier;

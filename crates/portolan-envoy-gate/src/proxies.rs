@@ -85,7 +85,7 @@ impl fmt::Debug for Proxies {
 
 #[cfg(test)]
 mod tests {
-    use portolan_resources::build::setters::*;
+    use portolan_resources::build::all_setters::*;
 
     use super::*;
 

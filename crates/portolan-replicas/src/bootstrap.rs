@@ -1,6 +1,6 @@
 use std::net::IpAddr;
 
-use portolan_resources::build::{self, setters::*};
+use portolan_resources::build::{self, all_setters::*};
 use portolan_types::envoy::config::cluster::v3::{Cluster, OutlierDetection};
 use portolan_types::envoy::config::core::v3::HealthCheck;
 

@@ -120,7 +120,7 @@ fn many_warnings_hide_no_error() {
 
 #[test]
 fn a_server_name_has_no_nul_and_a_protocol_has_at_most_255_bytes() {
-    use portolan_resources::build::setters::*;
+    use portolan_resources::build::all_setters::*;
 
     let cluster = |server_name: &str, protocol: &str| {
         let tls = build::upstream_tls(server_name, "ca").with_alpn([protocol]);

@@ -33,7 +33,7 @@ pub fn file_access_log(path: impl Into<String>) -> FileAccessLog {
 ///
 /// ```
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let manager = build::http_connection_manager("routes")
 ///     .with_access_log(&build::grpc_access_log("edge", "collector"));

@@ -12,44 +12,6 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use super::address_rules::{AddressOf, resolve_ranges};
 use super::sealed::Sealed;
 
-/// The setter for connection managers behind load balancers.
-pub trait TrustedHopsExt: Sealed {
-    /// Sets the number of HTTP proxies in front of Envoy that each append the address of their client to `x-forwarded-for`.
-    ///
-    /// [`remote_range`](super::remote_range) and [`limit_by_address`](super::limit_by_address) then use the entry that the first
-    /// of these proxies wrote. Clients must not be able to reach Envoy directly, since they could write that entry themselves.
-    /// With 0 hops, the address is that of the connection, or the one from the PROXY protocol if the listener reads it.
-    ///
-    /// Envoy then appends to `x-forwarded-for`, and replaces `x-request-id`. With 0 hops it also replaces `x-forwarded-proto`.
-    /// gRPC rejects a number above 0.
-    ///
-    /// ```
-    /// use portolan_resources::build;
-    /// use portolan_resources::build::setters::*;
-    ///
-    /// let office = build::rbac_policy([build::remote_range("192.0.2.0".parse()?, 24)]);
-    /// let manager = build::http_connection_manager("routes")
-    ///     .with_filter("rbac", &build::rbac([("office", office)]))
-    ///     .with_trusted_hops(1);
-    /// let chain = build::http_filter_chain(&manager);
-    /// # drop(chain);
-    /// # Ok::<(), std::net::AddrParseError>(())
-    /// ```
-    #[must_use]
-    #[doc(alias = "xff_num_trusted_hops", alias = "use_remote_address")]
-    fn with_trusted_hops(self, hops: u32) -> Self;
-}
-
-impl TrustedHopsExt for HttpConnectionManager {
-    fn with_trusted_hops(mut self, hops: u32) -> Self {
-        self.use_remote_address = Some(true);
-        self.xff_num_trusted_hops = hops;
-        // Envoy rejects these together with the two fields above.
-        self.original_ip_detection_extensions.clear();
-        self
-    }
-}
-
 /// Whether the user has chosen where the address of a client comes from.
 pub(super) fn is_chosen(manager: &HttpConnectionManager) -> bool {
     manager.use_remote_address.is_some()

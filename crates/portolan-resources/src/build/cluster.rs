@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use portolan_types::envoy::config::cluster::v3::circuit_breakers::Thresholds;
 use portolan_types::Any;
 use portolan_types::envoy::config::cluster::v3::cluster::common_lb_config::{
     LocalityConfigSpecifier, LocalityWeightedLbConfig,
@@ -13,7 +14,7 @@ use portolan_types::envoy::config::cluster::v3::{Cluster, LoadBalancingPolicy, O
 use portolan_types::envoy::config::core::v3::config_source::ConfigSourceSpecifier;
 use portolan_types::envoy::config::core::v3::health_check::HealthChecker;
 use portolan_types::envoy::config::core::v3::{
-    ApiVersion, HealthCheck, Http2ProtocolOptions, KeepaliveSettings, SelfConfigSource,
+    ApiVersion, HealthCheck, Http2ProtocolOptions, KeepaliveSettings, RoutingPriority, SelfConfigSource,
     TypedExtensionConfig,
 };
 use portolan_types::envoy::extensions::clusters::aggregate::v3::ClusterConfig;
@@ -27,9 +28,9 @@ use prost::Message as _;
 
 use super::duration::duration;
 use super::health::follow_http2;
-use super::proxy_protocol::keeping_header;
+use super::proxy_protocol::{ProxyProtocolVersion, behind_header, keeping_header};
 use super::tls::tls_socket;
-use super::{address, ads, config_source, endpoint, grpc_authority, health_host};
+use super::{address, ads, config_source, edge, endpoint, grpc_authority, health_host};
 
 /// The key of the HTTP options in `typed_extension_protocol_options`.
 pub(super) const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
@@ -136,6 +137,14 @@ fn policy(package: &str, message: &str, config: Vec<u8>) -> Policy {
 }
 
 /// Setters for clusters.
+///
+/// # Balancers
+/// The last setter for a balancer applies. For an aggregate cluster, set the balancers of its members. Ring hash and
+/// Maglev serve [affinity](super::HttpRouteExt#affinity), and choose a random endpoint for a request without affinity.
+///
+/// # Circuit breakers
+/// The `with_max_…` setters are circuit breakers. Each limit applies in each client, to requests of the default
+/// priority. gRPC clients use only [`with_max_requests`](Self::with_max_requests).
 pub trait ClusterExt: Sized {
     /// Uses HTTP/2 for the endpoints and their HTTP health checks, as gRPC services require. gRPC clients do not need it.
     ///
@@ -154,7 +163,7 @@ pub trait ClusterExt: Sized {
     fn with_keepalive(self, interval: Duration, timeout: Duration) -> Self;
 
     /// Uses TLS for the endpoints, see [`upstream_tls`](super::upstream_tls). A cluster with the
-    /// [PROXY protocol](super::tcp::ClusterProxyProtocolExt) keeps it.
+    /// [PROXY protocol](Self::with_proxy_protocol) keeps it.
     ///
     /// gRPC clients need [`grpc_upstream_tls`](super::grpc_upstream_tls), because they take certificates only from the providers in
     /// their bootstrap. They NACK the other contexts.
@@ -192,6 +201,56 @@ pub trait ClusterExt: Sized {
     #[must_use]
     #[doc(alias = "lrs_server")]
     fn with_load_reports(self) -> Self;
+
+    /// Chooses the endpoint on a hash ring, so a change of the endpoints moves few sessions. gRPC clients accept it.
+    #[must_use]
+    #[doc(alias = "lb_policy")]
+    fn with_ring_hash(self) -> Self;
+
+    /// Chooses the endpoint in a Maglev table. It spreads sessions more evenly than a ring, but a change of the endpoints moves more
+    /// of them. gRPC clients NACK it.
+    #[must_use]
+    #[doc(alias = "lb_policy")]
+    fn with_maglev(self) -> Self;
+
+    /// Limits the connections to all endpoints together; further HTTP requests wait. Default: 1,024.
+    ///
+    /// For HTTP, Envoy exceeds the limit to give each endpoint one connection in each worker. At the limit, a
+    /// [`tcp_proxy`](super::tcp_proxy) resets each further connection at once, and a [`udp_listener`](super::udp_listener) drops the
+    /// datagrams of further sessions.
+    #[must_use]
+    #[doc(alias = "circuit_breakers")]
+    fn with_max_connections(self, limit: u32) -> Self;
+
+    /// Limits the requests that wait for a connection; Envoy responds to further ones with 503. Default: 1,024.
+    #[must_use]
+    #[doc(alias = "circuit_breakers")]
+    fn with_max_pending_requests(self, limit: u32) -> Self;
+
+    /// Limits the requests in progress; Envoy responds to further ones with 503. Default: 1,024.
+    #[must_use]
+    #[doc(alias = "circuit_breakers")]
+    fn with_max_requests(self, limit: u32) -> Self;
+
+    /// Limits the retries in progress; further failed requests are not retried. Default: 3.
+    #[must_use]
+    #[doc(alias = "circuit_breakers")]
+    fn with_max_retries(self, limit: u32) -> Self;
+
+    /// Starts each connection to an endpoint with a PROXY header that names the client. If the listener has read such a header,
+    /// Envoy passes its address on. The connections of health checks have a header too.
+    ///
+    /// The header precedes the TLS handshake, whether you call [`with_tls`](super::ClusterExt::with_tls) before or after this
+    /// setter. It also precedes the sockets that the cluster has in `transport_socket_matches` so far.
+    ///
+    /// An endpoint that does not expect the header reads it as data from the client. HTTP clients no longer share the connections
+    /// to an endpoint, so prefer `x-forwarded-for` for them. gRPC clients NACK it, and UDP datagrams get no header.
+    #[must_use]
+    fn with_proxy_protocol(self, version: ProxyProtocolVersion) -> Self;
+
+    /// Applies the [settings for an edge proxy](super::ListenerExt::with_edge_settings) to this cluster. Values that you have set remain.
+    #[must_use]
+    fn with_edge_settings(self) -> Self;
 }
 
 impl ClusterExt for Cluster {
@@ -257,6 +316,48 @@ impl ClusterExt for Cluster {
         self.lrs_server = Some(config_source::of(ConfigSourceSpecifier::Self_(server)));
         self
     }
+
+    fn with_ring_hash(mut self) -> Self {
+        self.lb_policy = LbPolicy::RingHash.into();
+        self
+    }
+
+    fn with_maglev(mut self) -> Self {
+        self.lb_policy = LbPolicy::Maglev.into();
+        self
+    }
+
+    fn with_max_connections(mut self, limit: u32) -> Self {
+        thresholds(&mut self).max_connections = Some(limit);
+        self
+    }
+
+    fn with_max_pending_requests(mut self, limit: u32) -> Self {
+        thresholds(&mut self).max_pending_requests = Some(limit);
+        self
+    }
+
+    fn with_max_requests(mut self, limit: u32) -> Self {
+        thresholds(&mut self).max_requests = Some(limit);
+        self
+    }
+
+    fn with_max_retries(mut self, limit: u32) -> Self {
+        thresholds(&mut self).max_retries = Some(limit);
+        self
+    }
+
+    fn with_proxy_protocol(mut self, version: ProxyProtocolVersion) -> Self {
+        self.transport_socket = Some(behind_header(self.transport_socket.take(), version));
+        for entry in &mut self.transport_socket_matches {
+            entry.transport_socket = Some(behind_header(entry.transport_socket.take(), version));
+        }
+        self
+    }
+
+    fn with_edge_settings(self) -> Self {
+        edge::for_cluster(self)
+    }
 }
 
 /// Selects HTTP/2 and changes its options. The other HTTP options remain, so setters apply in any order.
@@ -300,6 +401,17 @@ fn of_type(name: impl Into<String>, discovery: DiscoveryType) -> Cluster {
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(discovery as i32)),
         ..Cluster::default()
     }
+}
+
+/// Envoy reads only the first entry of a priority, so all setters share it.
+fn thresholds(cluster: &mut Cluster) -> &mut Thresholds {
+    let all = &mut cluster.circuit_breakers.get_or_insert_default().thresholds;
+    let is_default = |entry: &Thresholds| entry.priority == RoutingPriority::Default as i32;
+    let at = all.iter().position(is_default).unwrap_or_else(|| {
+        all.push(Thresholds::default());
+        all.len() - 1
+    });
+    &mut all[at]
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use portolan_types::envoy::extensions::filters::http::compressor::v3::Compressor
 /// An HTTP filter that compresses responses for clients with `accept-encoding: gzip`.
 ///
 /// Envoy compresses bodies of at least 30 bytes with a common type of text, such as HTML, CSS, JavaScript or JSON. To exempt a
-/// route, use [`without_filter`](super::FilterConfigExt::without_filter). gRPC clients NACK the filter.
+/// route, use [`without_filter`](super::RouteScopeExt::without_filter). gRPC clients NACK the filter.
 #[must_use]
 pub fn gzip() -> Compressor {
     Compressor {

@@ -1,3 +1,7 @@
+use portolan_types::envoy::config::trace::v3::OpenTelemetryConfig;
+use portolan_types::envoy::config::trace::v3::tracing::Http;
+use portolan_types::envoy::config::trace::v3::tracing::http::ConfigType;
+use portolan_types::envoy::r#type::v3::Percent;
 use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::ConfigSource;
 use portolan_types::envoy::config::route::v3::RouteConfiguration;
@@ -8,9 +12,10 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 };
 use prost::{Message, Name};
 
+use super::config_source::grpc_service;
+use super::error::{InvalidSetting, check_percent};
 use super::extension::packed;
-use super::sealed::Sealed;
-use super::{access_log, ads, http_filter};
+use super::{access_log, ads, edge, http_filter};
 
 /// An HTTP connection manager that requests the route configuration `routes`. It has one filter, the router.
 ///
@@ -71,6 +76,59 @@ pub trait HttpConnectionManagerExt: Sized {
     #[must_use]
     #[doc(alias = "rds", alias = "config_source")]
     fn with_route_source(self, source: ConfigSource) -> Self;
+
+    /// Removes any port from the host, before filters and routes see it. The backend also gets the host without the port.
+    ///
+    /// Otherwise the domain `shop.example` does not match a request for `shop.example:8080`. gRPC ignores this setting.
+    ///
+    /// To keep the port for backends and redirects, set `ignore_port_in_host_matching` of the route configuration instead.
+    #[must_use]
+    #[doc(alias = "strip_any_host_port")]
+    fn without_host_port(self) -> Self;
+
+    /// Sets the number of HTTP proxies in front of Envoy that each append the address of their client to `x-forwarded-for`.
+    ///
+    /// [`remote_range`](super::remote_range) and [`limit_by_address`](super::limit_by_address) then use the entry that the first
+    /// of these proxies wrote. Clients must not be able to reach Envoy directly, since they could write that entry themselves.
+    /// With 0 hops, the address is that of the connection, or the one from the PROXY protocol if the listener reads it.
+    ///
+    /// Envoy then appends to `x-forwarded-for`, and replaces `x-request-id`. With 0 hops it also replaces `x-forwarded-proto`.
+    /// gRPC rejects a number above 0.
+    ///
+    /// ```
+    /// use portolan_resources::build;
+    /// use portolan_resources::build::all_setters::*;
+    ///
+    /// let office = build::rbac_policy([build::remote_range("192.0.2.0".parse()?, 24)]);
+    /// let manager = build::http_connection_manager("routes")
+    ///     .with_filter("rbac", &build::rbac([("office", office)]))
+    ///     .with_trusted_hops(1);
+    /// let chain = build::http_filter_chain(&manager);
+    /// # drop(chain);
+    /// # Ok::<(), std::net::AddrParseError>(())
+    /// ```
+    #[must_use]
+    #[doc(alias = "xff_num_trusted_hops", alias = "use_remote_address")]
+    fn with_trusted_hops(self, hops: u32) -> Self;
+
+    /// Traces `percent` of the requests, and exports the spans with OTLP over gRPC, with `service` as their `service.name`.
+    ///
+    /// `collector` is a cluster, which needs [`with_http2`](crate::build::ClusterExt::with_http2). A request with a `traceparent`
+    /// keeps the decision in that header. gRPC clients ignore it.
+    ///
+    /// # Errors
+    /// `percent` is not from 0 to 100.
+    #[doc(alias = "tracing", alias = "random_sampling")]
+    fn with_open_telemetry(
+        self,
+        collector: impl Into<String>,
+        service: impl Into<String>,
+        percent: f64,
+    ) -> Result<Self, InvalidSetting>;
+
+    /// Applies the [settings for an edge proxy](super::ListenerExt::with_edge_settings) to this manager. Values that you have set remain.
+    #[must_use]
+    fn with_edge_settings(self) -> Self;
 }
 
 impl HttpConnectionManagerExt for HttpConnectionManager {
@@ -99,26 +157,45 @@ impl HttpConnectionManagerExt for HttpConnectionManager {
         }
         self
     }
-}
 
-/// Lets a connection manager ignore the port in the host of a request.
-pub trait HostPortExt: Sealed {
-    /// Removes any port from the host, before filters and routes see it. The backend also gets the host without the port.
-    ///
-    /// Otherwise the domain `shop.example` does not match a request for `shop.example:8080`. gRPC ignores this setting.
-    ///
-    /// To keep the port for backends and redirects, set `ignore_port_in_host_matching` of the route configuration instead.
-    #[must_use]
-    #[doc(alias = "strip_any_host_port")]
-    fn without_host_port(self) -> Self;
-}
-
-impl HostPortExt for HttpConnectionManager {
     fn without_host_port(mut self) -> Self {
         // Envoy NACKs a manager with both settings.
         self.strip_matching_host_port = false;
         self.strip_port_mode = Some(StripPortMode::StripAnyHostPort(true));
         self
+    }
+
+    fn with_trusted_hops(mut self, hops: u32) -> Self {
+        self.use_remote_address = Some(true);
+        self.xff_num_trusted_hops = hops;
+        // Envoy rejects these together with the two fields above.
+        self.original_ip_detection_extensions.clear();
+        self
+    }
+
+    fn with_open_telemetry(
+        mut self,
+        collector: impl Into<String>,
+        service: impl Into<String>,
+        percent: f64,
+    ) -> Result<Self, InvalidSetting> {
+        check_percent("with_open_telemetry", percent)?;
+        let exporter = OpenTelemetryConfig {
+            grpc_service: Some(grpc_service(collector.into())),
+            service_name: service.into(),
+            ..OpenTelemetryConfig::default()
+        };
+        let tracing = self.tracing.get_or_insert_default();
+        tracing.random_sampling = Some(Percent { value: percent });
+        tracing.provider = Some(Http {
+            name: "envoy.tracers.opentelemetry".to_owned(),
+            config_type: Some(ConfigType::TypedConfig(Any::pack(&exporter))),
+        });
+        Ok(self)
+    }
+
+    fn with_edge_settings(self) -> Self {
+        edge::for_manager(self)
     }
 }
 

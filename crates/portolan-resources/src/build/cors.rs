@@ -3,7 +3,6 @@ use std::time::Duration;
 use portolan_types::envoy::extensions::filters::http::cors::v3::{Cors, CorsPolicy};
 
 use super::escape::on_one_line;
-use super::sealed::Sealed;
 use super::text::exactly;
 
 /// The HTTP filter for CORS. It applies the [`cors_policy`] of the route or the virtual host.
@@ -27,7 +26,7 @@ pub fn cors_policy<S: Into<String>>(origins: impl IntoIterator<Item = S>) -> Cor
     }
 }
 
-/// Setters for CORS policies.
+/// Setters for CORS policies. gRPC clients NACK each such policy.
 ///
 /// The items of a list are text. A CR, LF or NUL in them becomes a space.
 pub trait CorsPolicyExt: Sized {
@@ -45,6 +44,15 @@ pub trait CorsPolicyExt: Sized {
     #[must_use]
     #[doc(alias = "allow_credentials")]
     fn with_credentials(self) -> Self;
+
+    /// Lets scripts read these response headers, beside the few that browsers always expose. A CR, LF or NUL becomes a space.
+    #[must_use]
+    #[doc(alias = "expose_headers")]
+    fn with_exposed_headers<S: AsRef<str>>(self, headers: impl IntoIterator<Item = S>) -> Self;
+
+    /// Lets browsers cache the result of a preflight request for this time, in whole seconds. Their default is 5 s.
+    #[must_use]
+    fn with_max_age(self, age: Duration) -> Self;
 }
 
 impl CorsPolicyExt for CorsPolicy {
@@ -62,21 +70,7 @@ impl CorsPolicyExt for CorsPolicy {
         self.allow_credentials = Some(true);
         self
     }
-}
 
-/// Further setters for CORS policies. gRPC clients NACK each such policy.
-pub trait CorsResponseExt: Sealed {
-    /// Lets scripts read these response headers, beside the few that browsers always expose. A CR, LF or NUL becomes a space.
-    #[must_use]
-    #[doc(alias = "expose_headers")]
-    fn with_exposed_headers<S: AsRef<str>>(self, headers: impl IntoIterator<Item = S>) -> Self;
-
-    /// Lets browsers cache the result of a preflight request for this time, in whole seconds. Their default is 5 s.
-    #[must_use]
-    fn with_max_age(self, age: Duration) -> Self;
-}
-
-impl CorsResponseExt for CorsPolicy {
     fn with_exposed_headers<S: AsRef<str>>(mut self, headers: impl IntoIterator<Item = S>) -> Self {
         self.expose_headers = list(headers);
         self

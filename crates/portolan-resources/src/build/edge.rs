@@ -1,3 +1,5 @@
+//! The settings of Envoy's guide "Configuring Envoy as an edge proxy", for each message that has `with_edge_settings`.
+
 use std::time::Duration;
 
 use portolan_types::Any;
@@ -11,82 +13,54 @@ use super::client_address;
 use super::cluster::{http2_options, with_http2_options};
 use super::duration::duration;
 use super::listener::filter_configs;
-use super::sealed::Sealed;
 
 const KIB: u32 = 1024;
 const BUFFER_LIMIT: u32 = 32 * KIB;
 const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The setter for proxies with untrusted clients.
-pub trait EdgeExt: Sealed {
-    /// Applies the settings of Envoy's guide "Configuring Envoy as an edge proxy". Values that you have set remain.
-    ///
-    /// | message | settings |
-    /// |---|---|
-    /// | listener | a buffer of 32 KiB per connection, and the next row for each of its connection managers |
-    /// | connection manager | 0 [trusted hops](super::TrustedHopsExt::with_trusted_hops); status 400 for a header with `_` in its name; 5 min to receive a request, 5 min for an idle stream, 1 h for an idle connection; for HTTP/2, 100 streams, and windows of 64 KiB per stream and 1 MiB per connection |
-    /// | cluster | a buffer of 32 KiB per connection; the same windows if it already uses HTTP/2 |
-    ///
-    /// For requests that stream for longer, set `request_timeout` to zero. The guide's limits for the whole process are part of
-    /// the bootstrap, see [`OverloadExt`](super::OverloadExt).
-    ///
-    /// ```
-    /// use portolan_resources::build;
-    /// use portolan_resources::build::setters::*;
-    ///
-    /// let listener = build::http_listener("ingress", "0.0.0.0:80".parse()?, "routes").with_edge_settings();
-    /// assert_eq!(listener.per_connection_buffer_limit_bytes, Some(32 * 1024));
-    /// # Ok::<(), std::net::AddrParseError>(())
-    /// ```
-    #[must_use]
-    fn with_edge_settings(self) -> Self;
-}
-
-impl EdgeExt for Listener {
-    fn with_edge_settings(mut self) -> Self {
-        self.per_connection_buffer_limit_bytes
-            .get_or_insert(BUFFER_LIMIT);
-        for config in filter_configs(&mut self) {
-            if let Ok(mut manager) = config.unpack::<HttpConnectionManager>() {
-                // The edge settings choose 0 hops, so a later `with_proxy_protocol` would take the present rules for the user's choice.
-                client_address::use_client_address(&mut manager);
-                *config = Any::pack(&manager.with_edge_settings());
-            }
+pub(super) fn for_listener(mut listener: Listener) -> Listener {
+    listener
+        .per_connection_buffer_limit_bytes
+        .get_or_insert(BUFFER_LIMIT);
+    for config in filter_configs(&mut listener) {
+        if let Ok(mut manager) = config.unpack::<HttpConnectionManager>() {
+            // The edge settings choose 0 hops, so a later `with_proxy_protocol` would take the present rules for the user's choice.
+            client_address::use_client_address(&mut manager);
+            *config = Any::pack(&for_manager(manager));
         }
-        self
     }
+    listener
 }
 
-impl EdgeExt for HttpConnectionManager {
-    fn with_edge_settings(mut self) -> Self {
-        if !client_address::is_chosen(&self) {
-            self.use_remote_address = Some(true);
-        }
-        self.request_timeout
-            .get_or_insert_with(|| duration(STREAM_TIMEOUT));
-        self.stream_idle_timeout
-            .get_or_insert_with(|| duration(STREAM_TIMEOUT));
-        let http = self.common_http_protocol_options.get_or_insert_default();
-        http.idle_timeout
-            .get_or_insert_with(|| duration(Duration::from_secs(3600)));
-        if http.headers_with_underscores_action() == HeadersWithUnderscoresAction::Allow {
-            http.set_headers_with_underscores_action(HeadersWithUnderscoresAction::RejectRequest);
-        }
-        let http2 = self.http2_protocol_options.get_or_insert_default();
-        http2.max_concurrent_streams.get_or_insert(100);
-        limit_windows(http2);
-        self
+pub(super) fn for_manager(mut manager: HttpConnectionManager) -> HttpConnectionManager {
+    if !client_address::is_chosen(&manager) {
+        manager.use_remote_address = Some(true);
     }
+    manager
+        .request_timeout
+        .get_or_insert_with(|| duration(STREAM_TIMEOUT));
+    manager
+        .stream_idle_timeout
+        .get_or_insert_with(|| duration(STREAM_TIMEOUT));
+    let http = manager.common_http_protocol_options.get_or_insert_default();
+    http.idle_timeout
+        .get_or_insert_with(|| duration(Duration::from_secs(3600)));
+    if http.headers_with_underscores_action() == HeadersWithUnderscoresAction::Allow {
+        http.set_headers_with_underscores_action(HeadersWithUnderscoresAction::RejectRequest);
+    }
+    let http2 = manager.http2_protocol_options.get_or_insert_default();
+    http2.max_concurrent_streams.get_or_insert(100);
+    limit_windows(http2);
+    manager
 }
 
-impl EdgeExt for Cluster {
-    fn with_edge_settings(mut self) -> Self {
-        self.per_connection_buffer_limit_bytes
-            .get_or_insert(BUFFER_LIMIT);
-        match http2_options(&self) {
-            Some(_) => with_http2_options(self, limit_windows),
-            None => self,
-        }
+pub(super) fn for_cluster(mut cluster: Cluster) -> Cluster {
+    cluster
+        .per_connection_buffer_limit_bytes
+        .get_or_insert(BUFFER_LIMIT);
+    match http2_options(&cluster) {
+        Some(_) => with_http2_options(cluster, limit_windows),
+        None => cluster,
     }
 }
 
@@ -100,7 +74,7 @@ fn limit_windows(http2: &mut Http2ProtocolOptions) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::setters::*;
+    use crate::build::all_setters::*;
     use crate::build::{eds_cluster, http_connection_manager, http_filter_chain, listener};
 
     #[test]

@@ -6,7 +6,6 @@ use portolan_types::envoy::config::endpoint::v3::{
     ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints,
 };
 
-use super::sealed::Sealed;
 use super::socket_address;
 
 /// The endpoints of an EDS cluster, all in one locality.
@@ -78,7 +77,7 @@ pub fn lb_endpoint(address: SocketAddr) -> LbEndpoint {
     at(socket_address(address))
 }
 
-/// Setters for the endpoints of a locality.
+/// Setters for the endpoints of a locality. Adding draining or unhealthy endpoints does not change the locality's weight.
 pub trait LocalityExt: Sized {
     /// Sets the region of the zone. Envoy prefers endpoints in its own zone only if the regions are equal too.
     #[must_use]
@@ -95,6 +94,18 @@ pub trait LocalityExt: Sized {
     /// must not have gaps.
     #[must_use]
     fn with_priority(self, priority: u32) -> Self;
+
+    /// Adds endpoints that shut down. They finish their requests, and get no new ones while other endpoints are healthy.
+    #[must_use]
+    #[doc(alias = "health_status")]
+    fn with_draining(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
+
+    /// Adds endpoints that fail your own health checks. Their share of the requests can move to the next priority.
+    ///
+    /// If less than half of the endpoints are healthy, Envoy by default sends requests to the unhealthy ones too.
+    #[must_use]
+    #[doc(alias = "health_status")]
+    fn with_unhealthy(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
 }
 
 impl LocalityExt for LocalityLbEndpoints {
@@ -112,24 +123,7 @@ impl LocalityExt for LocalityLbEndpoints {
         self.priority = priority;
         self
     }
-}
 
-/// Adds endpoints that are not ready to a [`zone`]. The weight of the zone stays as it is.
-pub trait EndpointHealthExt: Sealed {
-    /// Adds endpoints that shut down. They finish their requests, and get no new ones while other endpoints are healthy.
-    #[must_use]
-    #[doc(alias = "health_status")]
-    fn with_draining(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
-
-    /// Adds endpoints that fail your own health checks. Their share of the requests can move to the next priority.
-    ///
-    /// If less than half of the endpoints are healthy, Envoy by default sends requests to the unhealthy ones too.
-    #[must_use]
-    #[doc(alias = "health_status")]
-    fn with_unhealthy(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self;
-}
-
-impl EndpointHealthExt for LocalityLbEndpoints {
     fn with_draining(self, endpoints: impl IntoIterator<Item = SocketAddr>) -> Self {
         with_health(self, HealthStatus::Draining, endpoints)
     }

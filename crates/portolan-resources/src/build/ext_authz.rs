@@ -12,13 +12,12 @@ use portolan_types::envoy::r#type::matcher::v3::ListStringMatcher;
 use super::config_source::grpc_service;
 use super::duration::duration;
 use super::error::{InvalidSetting, check_path};
-use super::sealed::Sealed;
 use super::text::exactly;
 
 /// An HTTP filter that lets a gRPC authorization service decide about each request. `cluster` is its cluster, which needs HTTP/2.
 ///
 /// Envoy responds with 403 if the service fails, or does not respond within `timeout`. To exempt a route or a virtual host, use
-/// [`without_filter`](super::FilterConfigExt::without_filter).
+/// [`without_filter`](super::RouteScopeExt::without_filter).
 ///
 /// **A change to `cluster` resets its calls in flight**, so use an [`eds_cluster`](super::eds_cluster) if its endpoints change.
 ///
@@ -29,7 +28,7 @@ use super::text::exactly;
 /// use std::time::Duration;
 ///
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let manager = build::http_connection_manager("routes")
 ///     .with_filter("authz", &build::ext_authz("authorizer", Duration::from_secs(1)));
@@ -53,7 +52,7 @@ pub fn ext_authz(cluster: impl Into<String>, timeout: Duration) -> ExtAuthz {
 /// Like [`ext_authz()`], for an HTTP service. It needs the feature `http-filters`, and gRPC clients NACK it.
 ///
 /// The service receives the method, the `Host`, the `Authorization`, and the path behind `path_prefix`, which can be empty.
-/// [`AuthzHeadersExt`] adds further headers. The status 200 allows the request. The client gets any other response of the service,
+/// [`ExtAuthzExt`] adds further headers. The status 200 allows the request. The client gets any other response of the service,
 /// or 403 after a 5xx or the `timeout`.
 ///
 /// # Errors
@@ -83,7 +82,7 @@ pub fn http_ext_authz(
 }
 
 /// Enables [`ext_authz()`] or [`http_ext_authz`] for a route whose virtual host or route configuration disables the filter. Pass it
-/// to [`with_filter_config`](super::FilterConfigExt::with_filter_config).
+/// to [`with_filter_config`](super::RouteScopeExt::with_filter_config).
 ///
 /// It needs the feature `http-filters`, and gRPC clients NACK it.
 #[must_use]
@@ -119,7 +118,7 @@ pub fn ext_authz_context<K: Into<String>, V: Into<String>>(
 /// The headers to and from the service of [`http_ext_authz`]. It needs the feature `http-filters`, and gRPC clients NACK the filter.
 ///
 /// A second call of a setter replaces its list, and an empty list restores the default.
-pub trait AuthzHeadersExt: Sealed {
+pub trait ExtAuthzExt: Sized {
     /// Also sends these request headers to an HTTP service, such as `cookie`. A gRPC service then gets only these instead of all.
     #[must_use]
     #[doc(alias = "allowed_headers")]
@@ -133,9 +132,7 @@ pub trait AuthzHeadersExt: Sealed {
     fn with_headers_to_backend<S: AsRef<str>>(self, names: impl IntoIterator<Item = S>) -> Self;
 }
 
-impl Sealed for ExtAuthz {}
-
-impl AuthzHeadersExt for ExtAuthz {
+impl ExtAuthzExt for ExtAuthz {
     fn with_headers_to_service<S: AsRef<str>>(
         mut self,
         names: impl IntoIterator<Item = S>,

@@ -17,7 +17,7 @@ use super::config_source::grpc_service;
 /// use std::time::Duration;
 ///
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let mut processor = build::ext_proc("processor");
 /// processor.message_timeout = Some(build::duration(Duration::from_secs(1)));

@@ -10,7 +10,7 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use prost::{Message, Name};
 
 /// Any message as an HTTP filter. Routes refer to `name` when they override the configuration, see
-/// [`FilterConfigExt`](super::FilterConfigExt).
+/// [`RouteScopeExt`](super::RouteScopeExt).
 ///
 /// Like all builders that take any message, it uses an [`Any`] as it is. `portolan::files::typed_config` reads one from YAML.
 #[must_use]

@@ -1,10 +1,10 @@
 /// A format string, in which Envoy replaces commands such as `%RESPONSE_CODE%`. Write `%%` for a percent sign.
 ///
 /// Commands can read the proxy's environment, so only a `&'static str` converts to a format. For text from your model, use a setter of
-/// [`LiteralHeadersExt`](super::gateway::LiteralHeadersExt). For a format that your program assembles, use [`trusted`](Self::trusted).
+/// [`LiteralHeadersExt`](super::LiteralHeadersExt). For a format that your program assembles, use [`trusted`](Self::trusted).
 ///
 /// ```
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 /// use portolan_resources::build::{self, Format};
 ///
 /// let (from_tenant, header) = (String::from("100%"), "x-user");
@@ -19,7 +19,7 @@
 ///
 /// ```compile_fail,E0277
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let route = build::prefix_route("/", "web").with_request_header("x-share", String::from("100%"));
 /// ```

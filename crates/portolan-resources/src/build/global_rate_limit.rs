@@ -12,18 +12,18 @@ use super::config_source;
 /// An HTTP filter that asks a rate limit service whether a request is allowed, and responds to the others with 429.
 ///
 /// `domain` selects the rules of the service. `cluster` is its cluster, which needs HTTP/2. The filter limits only routes
-/// with [`RouteExt::with_rate_limit`](super::RouteExt::with_rate_limit). It allows requests if the service does not respond
+/// with [`HttpRouteExt::with_rate_limit`](super::HttpRouteExt::with_rate_limit). It allows requests if the service does not respond
 /// within 20 ms.
 ///
 /// A change to `cluster` resets its calls in flight, so use an [`eds_cluster`](super::eds_cluster) if its endpoints change. In a
 /// tonic service, raise `http2_max_pending_accept_reset_streams`, because Envoy cancels a call when its client disconnects.
 ///
-/// Behind a load balancer, set [trusted hops](super::TrustedHopsExt::with_trusted_hops). Without trusted hops, a connection manager
+/// Behind a load balancer, set [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops). Without trusted hops, a connection manager
 /// with this filter trusts neither `x-forwarded-for` nor `x-forwarded-proto`.
 ///
 /// ```
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let manager = build::http_connection_manager("routes")
 ///     .with_filter("global limit", &build::global_rate_limit("shop", "rate-limits"));
@@ -46,7 +46,7 @@ pub fn global_rate_limit(domain: impl Into<String>, cluster: impl Into<String>) 
 
 /// An entry of a rate limit descriptor: the address of the client, with the key `remote_address`.
 ///
-/// It is the address of the connection, unless the connection manager has [trusted hops](super::TrustedHopsExt::with_trusted_hops).
+/// It is the address of the connection, unless the connection manager has [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops).
 /// For this, [`http_filter_chain`](super::http_filter_chain) sets 0 trusted hops if the manager has a [`global_rate_limit`]. If the
 /// manager gets the filter in another way, for example by ECDS, set the hops yourself, or Envoy reads the address from
 /// `x-forwarded-for`.

@@ -16,7 +16,7 @@ pub(super) fn for_cluster(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::build::gateway::HealthHostExt as _;
+    use crate::build::HealthCheckExt as _;
     use crate::build::{ClusterExt as _, eds_cluster, grpc_health_check};
 
     #[test]

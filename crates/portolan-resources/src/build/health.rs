@@ -100,6 +100,14 @@ pub trait HealthCheckExt: Sized {
     #[must_use]
     #[doc(alias = "codec_client_type")]
     fn with_http1(self) -> Self;
+
+    /// Sets the `Host` of an HTTP check, or the `:authority` of a gRPC check. Default: the cluster name. If that is invalid,
+    /// its separators become dashes.
+    ///
+    /// It has no effect on a TCP check. gRPC clients ignore health checks.
+    #[must_use]
+    #[doc(alias = "authority")]
+    fn with_host(self, host: impl Into<String>) -> Self;
 }
 
 impl HealthCheckExt for HealthCheck {
@@ -122,6 +130,15 @@ impl HealthCheckExt for HealthCheck {
             http.set_codec_client_type(CodecClientType::Http1);
             // HTTP/1 is the codec's default, so only this list records the choice.
             self.tls_options = Some(offering("http/1.1"));
+        }
+        self
+    }
+
+    fn with_host(mut self, host: impl Into<String>) -> Self {
+        match &mut self.health_checker {
+            Some(HealthChecker::HttpHealthCheck(check)) => check.host = host.into(),
+            Some(HealthChecker::GrpcHealthCheck(check)) => check.authority = host.into(),
+            _ => {}
         }
         self
     }
@@ -169,7 +186,6 @@ mod tests {
     use portolan_types::envoy::config::cluster::v3::Cluster;
 
     use super::*;
-    use crate::build::gateway::HealthHostExt as _;
     use crate::build::{ClusterExt as _, eds_cluster};
 
     #[test]

@@ -25,7 +25,7 @@ const NO_ISSUER: &str = "https://no-issuer.invalid";
 
 /// An HTTP filter that denies requests without a valid JWT of this provider. For several issuers, use [`jwt_per_route`].
 ///
-/// To exempt a route, disable the filter there with [`FilterConfigExt::without_filter`](super::FilterConfigExt). Before Envoy
+/// To exempt a route, disable the filter there with [`RouteScopeExt::without_filter`](super::RouteScopeExt). Before Envoy
 /// 1.39.1, `/public/..;/admin` takes the route for `/public/`, and some backends read that as `/admin`.
 #[must_use]
 pub fn jwt_authentication(provider: JwtProvider) -> JwtAuthentication {
@@ -51,12 +51,12 @@ pub fn jwt_authentication(provider: JwtProvider) -> JwtAuthentication {
 /// An HTTP filter with named requirements. A valid JWT of any of its providers meets a requirement.
 ///
 /// **Only the routes with [`require_jwt`] need a JWT.** To protect routes by default, set that on their virtual host or route
-/// configuration, and exempt some with [`without_filter`](super::FilterConfigExt::without_filter). Add the filter behind the one
+/// configuration, and exempt some with [`without_filter`](super::RouteScopeExt::without_filter). Add the filter behind the one
 /// for CORS, because preflight requests have no JWT. gRPC clients NACK the filter.
 ///
 /// ```
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let staff = build::jwt_provider("https://staff.example", "https://staff.example/keys", "staff-keys");
 /// let buyers = build::jwt_provider("https://login.example", "https://login.example/keys", "login-keys");
@@ -111,7 +111,7 @@ fn add_requirement(
     Ok(())
 }
 
-/// Selects a requirement of [`jwt_per_route`]. Pass it to [`with_filter_config`](super::FilterConfigExt::with_filter_config),
+/// Selects a requirement of [`jwt_per_route`]. Pass it to [`with_filter_config`](super::RouteScopeExt::with_filter_config),
 /// with the name of that filter.
 ///
 /// Envoy denies all requests of the route if the filter lacks the requirement. gRPC clients NACK it.

@@ -1,11 +1,12 @@
 //! Short builders for common resources. The [table below](#from-task-to-call) leads from a task to its call.
 //!
-//! Each function returns an ordinary message of Envoy's API, so you can set its other fields. The traits in this module,
-//! such as [`ClusterExt`], add setters to these messages; [`all_setters`] imports them all. Resources refer to each other
+//! Each function returns an ordinary message of Envoy's API, so you can set its other fields. Each message has one trait
+//! with its setters, such as [`ClusterExt`]; [`all_setters`] and `portolan::prelude` import them all. Resources refer to each other
 //! through ADS, unless you pass another `ConfigSource`. Only [`route_configuration_from`] and [`vhds_host`] return an encoded resource.
 //!
 //! Access rules hold by default: listeners normalize paths, and rules by address trust no header. For a proxy behind a load
-//! balancer, see [`TrustedHopsExt`]. For one that faces the internet, see [`EdgeExt`].
+//! balancer, see [`with_trusted_hops`](HttpConnectionManagerExt::with_trusted_hops). For one that faces the internet, see
+//! [`with_edge_settings`](ListenerExt::with_edge_settings).
 //!
 //! An argument is text, unless it is a [`Format`], or its name or its description says that it is a regex, a wildcard or a file. `SECURITY.md` in
 //! the repository lists the builders that may take the text of a tenant.
@@ -22,7 +23,7 @@
 //! use std::time::Duration;
 //!
 //! use portolan_resources::build;
-//! use portolan_resources::build::setters::*;
+//! use portolan_resources::build::all_setters::*;
 //!
 //! let cluster = build::eds_cluster("api")
 //!     .with_http2()
@@ -48,7 +49,6 @@ mod access_log;
 mod address;
 mod address_rules;
 mod bootstrap;
-mod circuit_breaker;
 mod client_address;
 mod cluster;
 mod compression;
@@ -65,18 +65,14 @@ mod ext_authz;
 #[cfg(feature = "http-filters")]
 mod ext_proc;
 mod extension;
-mod filter_config;
 mod format;
-pub mod gateway;
 mod global_rate_limit;
-pub mod grpc;
 mod grpc_authority;
-mod headers;
+mod grpc_server;
 mod health;
 mod health_host;
 mod jwt;
 mod listener;
-mod name;
 mod network_rbac;
 mod origins;
 mod overload;
@@ -85,12 +81,13 @@ mod proxy_protocol;
 mod rate_limit;
 mod rbac;
 mod redirection;
+mod retry;
+mod rewrite;
 mod route;
-mod route_action;
-mod route_match;
+mod route_scope;
+mod route_setters;
 mod secret;
 mod shared_host;
-pub mod tcp;
 mod tcp_proxy;
 #[cfg(test)]
 mod tests;
@@ -102,36 +99,29 @@ mod vhds;
 
 pub use access_log::{FileAccessLogExt, file_access_log, grpc_access_log};
 pub use address::socket_address;
-pub use bootstrap::{AuthorityExt, BootstrapExt, bootstrap, node};
+pub use bootstrap::{BootstrapExt, bootstrap, node};
 #[doc(hidden)]
 pub use bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
-pub use circuit_breaker::CircuitBreakerExt;
-pub use client_address::TrustedHopsExt;
 pub use cluster::{
     ClusterExt, aggregate_cluster, eds_cluster, grpc_aggregate_cluster, static_cluster,
     strict_dns_cluster,
 };
 pub use compression::gzip;
 pub use config_source::{ads, delta_service, file_source, rest_service, sotw_service};
-pub use connection_manager::{HostPortExt, HttpConnectionManagerExt, http_connection_manager};
+pub use connection_manager::{HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};
 #[doc(hidden)]
 pub use duration::MAX_DURATION_SECONDS;
 pub use duration::duration;
-pub use edge::EdgeExt;
-pub use endpoint::{
-    EndpointHealthExt, LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment,
-};
+pub use endpoint::{LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment};
 pub use error::InvalidSetting;
 #[cfg(feature = "http-filters")]
-pub use ext_authz::{ext_authz, ext_authz_context, http_ext_authz, require_ext_authz};
+pub use ext_authz::{ExtAuthzExt, ext_authz, ext_authz_context, http_ext_authz, require_ext_authz};
 #[cfg(feature = "http-filters")]
 pub use ext_proc::ext_proc;
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
-pub use filter_config::FilterConfigExt;
 pub use format::Format;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};
-pub use headers::HeadersExt;
 pub use health::{
     HealthCheckExt, grpc_health_check, grpc_outlier_detection, http_health_check,
     outlier_detection, tcp_health_check,
@@ -140,34 +130,32 @@ pub use health::{
 pub use health_host::is_valid_host_header;
 pub use jwt::{JwtProviderExt, jwt_authentication, jwt_per_route, jwt_provider, require_jwt};
 pub use listener::{
-    FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, api_listener, filter_chain,
+    FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, ListenerExt, api_listener, filter_chain,
     grpc_server_listener, http_filter_chain, http_listener, listener, tcp_listener,
 };
-pub use name::NamedExt;
 pub use network_rbac::{network_rbac, network_rbac_with_proxy_protocol};
 pub use origins::wildcard_cors_policy;
-pub use overload::OverloadExt;
 pub use rate_limit::{local_rate_limit, local_rate_limit_per_route};
 pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_per_route, rbac_policy, remote_range};
 pub use redirection::{Redirect, redirect};
+pub use retry::RetryPolicyExt;
 pub use route::{
-    RouteExt, https_redirect, prefix_redirect, prefix_route, retry_policy, route_configuration,
-    split_route, virtual_host, weighted_backend, weighted_route,
+    direct_response, host_redirect, https_redirect, prefix_redirect, prefix_route, retry_policy,
+    route_configuration, split_route, virtual_host, weighted_backend, weighted_route,
 };
-pub use route_action::{RouteActionExt, direct_response, host_redirect};
-pub use route_match::RouteMatchExt;
+pub use route_scope::{LiteralHeadersExt, RouteScopeExt};
+pub use route_setters::HttpRouteExt;
 pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
 pub use shared_host::{SharedVirtualHost, route_configuration_from};
 pub use tcp_proxy::{tcp_proxy, weighted_tcp_proxy};
 pub use tls::{
-    DownstreamTlsExt, SecretSourceExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls,
-    upstream_tls, upstream_tls_from_file,
+    DownstreamTlsExt, UpstreamTlsExt, downstream_tls, grpc_upstream_tls, upstream_tls,
+    upstream_tls_from_file,
 };
 pub use udp::udp_listener;
 pub use vhds::{vhds_host, vhds_route_configuration};
 
-/// Every builder trait in one glob import: [`setters`], [`gateway`], [`tcp`], [`grpc`] and
-/// [`InitialFetchExt`](all_setters::InitialFetchExt).
+/// Every setter in one glob import. `portolan::prelude` includes this module.
 ///
 /// ```
 /// use portolan_resources::build;
@@ -180,61 +168,44 @@ pub use vhds::{vhds_host, vhds_route_configuration};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// Later releases add their traits here. If you define extension traits for Envoy's messages, a new setter can collide with one of
-/// your methods; import the individual modules to avoid that.
+/// Later releases add setters. If one collides with a method of your own extension trait, rename your method.
 pub mod all_setters {
-    pub use super::bootstrap::InitialFetchExt;
+    // Without their names, so that a program's own `ClusterExt` does not shadow ours.
+    #[cfg(feature = "http-filters")]
+    pub use super::ExtAuthzExt as _;
     #[doc(no_inline)]
-    pub use super::{gateway::*, grpc::*, setters::*, tcp::*};
-}
-
-/// The basic setters, which the prelude also imports. [`all_setters`] adds those of [`gateway`], [`tcp`] and [`grpc`].
-pub mod setters {
-    pub use super::headers::LiteralHeadersExt as _;
+    pub use super::tcp::ProxyProtocolVersion;
     pub use super::{
-        AuthorityExt as _, BootstrapExt as _, CircuitBreakerExt as _, ClusterExt as _,
-        CorsPolicyExt as _, DownstreamTlsExt as _, EdgeExt as _, EndpointHealthExt as _,
-        FileAccessLogExt as _, FilterChainExt as _, FilterConfigExt as _, HeadersExt as _,
-        HealthCheckExt as _, HostPortExt as _, HttpConnectionManagerExt as _, JwtProviderExt as _,
-        LocalityExt as _, NamedExt as _, OverloadExt as _, RbacPolicyExt as _, RouteActionExt as _,
-        RouteExt as _, RouteMatchExt as _, SecretSourceExt as _, TrustedHopsExt as _,
-        UpstreamTlsExt as _,
+        BootstrapExt as _, ClusterExt as _, CorsPolicyExt as _, DownstreamTlsExt as _,
+        FileAccessLogExt as _, FilterChainExt as _, HealthCheckExt as _,
+        HttpConnectionManagerExt as _, HttpRouteExt as _, JwtProviderExt as _, ListenerExt as _,
+        LiteralHeadersExt as _, LocalityExt as _, RbacPolicyExt as _, RetryPolicyExt as _,
+        RouteScopeExt as _, UpstreamTlsExt as _,
     };
 }
 
-mod sealed {
-    use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
-    use portolan_types::envoy::config::cluster::v3::Cluster;
-    use portolan_types::envoy::config::core::v3::HealthCheck;
-    use portolan_types::envoy::config::endpoint::v3::LocalityLbEndpoints;
-    use portolan_types::envoy::config::listener::v3::{FilterChain, Listener};
-    use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
-    use portolan_types::envoy::config::route::v3::{
-        RetryPolicy, Route, RouteConfiguration, VirtualHost,
+/// Only the setters for the Gateway API's `HTTPRoute` and the usual policies beside it. The prelude has them too.
+pub mod gateway {
+    #[cfg(feature = "http-filters")]
+    #[doc(no_inline)]
+    pub use super::ExtAuthzExt;
+    #[doc(no_inline)]
+    pub use super::{
+        ClusterExt, CorsPolicyExt, HealthCheckExt, HttpConnectionManagerExt, HttpRouteExt,
+        LiteralHeadersExt, RetryPolicyExt, UpstreamTlsExt,
     };
-    use portolan_types::envoy::extensions::filters::http::cors::v3::CorsPolicy;
-    use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
-    use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
-        DownstreamTlsContext, UpstreamTlsContext,
-    };
+}
 
-    /// Other crates cannot implement a trait with this supertrait, so a new setter in it breaks no program.
-    #[expect(unnameable_types, reason = "that is its purpose")]
-    pub trait Sealed: Sized {}
+/// Only the setters for the listeners of xDS-enabled gRPC servers. The prelude has them too.
+pub mod grpc {
+    #[doc(no_inline)]
+    pub use super::ListenerExt;
+}
 
-    impl Sealed for Bootstrap {}
-    impl Sealed for Cluster {}
-    impl Sealed for ClusterWeight {}
-    impl Sealed for CorsPolicy {}
-    impl Sealed for DownstreamTlsContext {}
-    impl Sealed for FilterChain {}
-    impl Sealed for HealthCheck {}
-    impl Sealed for HttpConnectionManager {}
-    impl Sealed for Listener {}
-    impl Sealed for LocalityLbEndpoints {}
-    impl Sealed for RetryPolicy {}
-    impl Sealed for Route {}
-    impl Sealed for RouteConfiguration {}
-    impl Sealed for UpstreamTlsContext {}
-    impl Sealed for VirtualHost {}
+/// Only the setters for the PROXY protocol, with which a TCP proxy passes on the address of its client. The prelude has
+/// them too.
+pub mod tcp {
+    pub use super::proxy_protocol::ProxyProtocolVersion;
+    #[doc(no_inline)]
+    pub use super::{ClusterExt, ListenerExt};
 }

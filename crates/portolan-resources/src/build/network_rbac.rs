@@ -15,7 +15,7 @@ use super::{network_filter, rbac};
 /// The rules are part of the listener. After a change, open connections keep the old rules until Envoy's drain time has passed. For
 /// HTTP, use [`rbac_per_route`](super::rbac_per_route) instead.
 ///
-/// On a listener [with the PROXY protocol](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol), a
+/// On a listener [with the PROXY protocol](super::ListenerExt::with_proxy_protocol), a
 /// [`remote_range`](super::remote_range) matches the address in the header.
 #[must_use]
 pub fn network_rbac<S: Into<String>>(
@@ -30,7 +30,7 @@ pub fn network_rbac<S: Into<String>>(
 }
 
 /// Like [`network_rbac`], but each [`remote_range`](super::remote_range) matches the address in the PROXY header of the connection.
-/// Use it where [`with_proxy_protocol`](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol) cannot reach the filter: in ECDS, or
+/// Use it where [`with_proxy_protocol`](super::ListenerExt::with_proxy_protocol) cannot reach the filter: in ECDS, or
 /// in a chain that you add afterwards. Without the protocol, the address is that of the load balancer.
 ///
 /// **Trust only your own load balancer to send a PROXY header.** Each peer that reaches the listener can claim any address, so
@@ -42,7 +42,7 @@ pub fn network_rbac<S: Into<String>>(
 ///
 /// ```
 /// use portolan_resources::build;
-/// use portolan_resources::build::tcp::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let office = build::rbac_policy([build::remote_range("192.0.2.0".parse()?, 24)]);
 /// let chain = build::filter_chain([

@@ -1,5 +1,6 @@
+//! The overload manager of Envoy's guide for edge proxies.
+
 use portolan_types::Any;
-use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_types::envoy::config::overload::v3::resource_monitor::ConfigType;
 use portolan_types::envoy::config::overload::v3::trigger::TriggerOneof;
 use portolan_types::envoy::config::overload::v3::{
@@ -12,35 +13,21 @@ use super::sealed::Sealed;
 const HEAP: &str = "envoy.resource_monitors.fixed_heap";
 const CONNECTIONS: &str = "envoy.resource_monitors.global_downstream_max_connections";
 
-/// The setter for the limits of an Envoy process.
-pub trait OverloadExt: Sealed {
-    /// Sets the overload manager, as Envoy's guide for edge proxies recommends. It replaces an earlier one.
-    ///
-    /// At 95 % of `heap_bytes`, Envoy returns free memory to the system, and at 98 % it responds to new requests with 503. It
-    /// accepts at most `connections` on all listeners together. Envoy rejects 0 for both.
-    #[must_use]
-    #[doc(alias = "overload_manager")]
-    fn with_overload_limits(self, heap_bytes: u64, connections: u32) -> Self;
-}
-
-impl OverloadExt for Bootstrap {
-    fn with_overload_limits(mut self, heap_bytes: u64, connections: u32) -> Self {
-        self.overload_manager = Some(OverloadManager {
-            resource_monitors: vec![
-                monitor(HEAP, "fixed_heap.v3.FixedHeapConfig", heap_bytes),
-                monitor(
-                    CONNECTIONS,
-                    "downstream_connections.v3.DownstreamConnectionsConfig",
-                    connections.into(),
-                ),
-            ],
-            actions: vec![
-                action("envoy.overload_actions.shrink_heap", 0.95),
-                action("envoy.overload_actions.stop_accepting_requests", 0.98),
-            ],
-            ..OverloadManager::default()
-        });
-        self
+pub(super) fn manager(heap_bytes: u64, connections: u32) -> OverloadManager {
+    OverloadManager {
+        resource_monitors: vec![
+            monitor(HEAP, "fixed_heap.v3.FixedHeapConfig", heap_bytes),
+            monitor(
+                CONNECTIONS,
+                "downstream_connections.v3.DownstreamConnectionsConfig",
+                connections.into(),
+            ),
+        ],
+        actions: vec![
+            action("envoy.overload_actions.shrink_heap", 0.95),
+            action("envoy.overload_actions.stop_accepting_requests", 0.98),
+        ],
+        ..OverloadManager::default()
     }
 }
 

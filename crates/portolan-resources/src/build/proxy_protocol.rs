@@ -1,5 +1,6 @@
+//! The PROXY protocol, with which a TCP proxy passes on the address of its client.
+
 use portolan_types::Any;
-use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::core::v3::proxy_protocol_config::Version;
 use portolan_types::envoy::config::core::v3::{TransportSocket, transport_socket as socket};
 use portolan_types::envoy::config::listener::v3::{
@@ -12,79 +13,34 @@ use super::address_rules::{AddressOf, resolve_ranges};
 use super::client_address::use_client_address;
 use super::listener::filter_configs;
 use super::partial_messages::{ProxyProtocolFilter, ProxyProtocolTransport};
-use super::sealed::Sealed;
 use super::{listener_filter, transport_socket};
 
-/// The setter for TCP listeners behind a load balancer that sends the PROXY protocol.
-pub trait ListenerProxyProtocolExt: Sealed {
-    /// Reads a PROXY header of either version from each connection, and closes the connections without one. The filter runs
-    /// before the other listener filters, because the TLS inspector would otherwise find no server name.
-    ///
-    /// **Only your load balancer may be able to reach this listener.** Envoy believes each header, so any other peer could
-    /// claim any address.
-    ///
-    /// Each [`remote_range`](super::remote_range) in the RBAC filters of the listener's present chains then matches the address from
-    /// the header. For this, a connection manager with such a rule gets 0 [trusted hops](super::TrustedHopsExt::with_trusted_hops),
-    /// unless it has its own. Set the hops yourself to keep a `direct_remote_ip`, which matches the load balancer. The setter does not
-    /// reach the overrides of routes, or filters from ECDS.
-    ///
-    /// Envoy NACKs it on a UDP listener, and gRPC servers do not read the protocol.
-    #[must_use]
-    fn with_proxy_protocol(self) -> Self;
-}
-
-impl ListenerProxyProtocolExt for Listener {
-    fn with_proxy_protocol(mut self) -> Self {
-        // A second filter would wait for a second header.
-        let reader = match self.listener_filters.iter().position(reads_header) {
-            Some(position) => self.listener_filters.remove(position),
-            None => listener_filter(
-                "envoy.filters.listener.proxy_protocol",
-                &ProxyProtocolFilter {},
-            ),
-        };
-        self.listener_filters.insert(0, reader);
-        // The other end of each connection is now the load balancer, which a private range would admit with all its clients.
-        for config in filter_configs(&mut self) {
-            resolve_ranges(config, AddressOf::Client);
-            if let Ok(mut manager) = config.unpack::<HttpConnectionManager>()
-                && use_client_address(&mut manager)
-            {
-                *config = Any::pack(&manager);
-            }
+pub(super) fn reading_header(mut listener: Listener) -> Listener {
+    // A second filter would wait for a second header.
+    let reader = match listener.listener_filters.iter().position(reads_header) {
+        Some(position) => listener.listener_filters.remove(position),
+        None => listener_filter(
+            "envoy.filters.listener.proxy_protocol",
+            &ProxyProtocolFilter {},
+        ),
+    };
+    listener.listener_filters.insert(0, reader);
+    // The other end of each connection is now the load balancer, which a private range would admit with all its clients.
+    for config in filter_configs(&mut listener) {
+        resolve_ranges(config, AddressOf::Client);
+        if let Ok(mut manager) = config.unpack::<HttpConnectionManager>()
+            && use_client_address(&mut manager)
+        {
+            *config = Any::pack(&manager);
         }
-        self
     }
+    listener
 }
 
 fn reads_header(candidate: &ListenerFilter) -> bool {
     match &candidate.config_type {
         Some(filter::ConfigType::TypedConfig(config)) => config.is::<ProxyProtocolFilter>(),
         _ => false,
-    }
-}
-
-/// The setter for clusters whose endpoints expect the PROXY protocol.
-pub trait ClusterProxyProtocolExt: Sealed {
-    /// Starts each connection to an endpoint with a PROXY header that names the client. If the listener has read such a header,
-    /// Envoy passes its address on. The connections of health checks have a header too.
-    ///
-    /// The header precedes the TLS handshake, whether you call [`with_tls`](super::ClusterExt::with_tls) before or after this
-    /// setter. It also precedes the sockets that the cluster has in `transport_socket_matches` so far.
-    ///
-    /// An endpoint that does not expect the header reads it as data from the client. HTTP clients no longer share the connections
-    /// to an endpoint, so prefer `x-forwarded-for` for them. gRPC clients NACK it, and UDP datagrams get no header.
-    #[must_use]
-    fn with_proxy_protocol(self, version: ProxyProtocolVersion) -> Self;
-}
-
-impl ClusterProxyProtocolExt for Cluster {
-    fn with_proxy_protocol(mut self, version: ProxyProtocolVersion) -> Self {
-        self.transport_socket = Some(behind_header(self.transport_socket.take(), version));
-        for entry in &mut self.transport_socket_matches {
-            entry.transport_socket = Some(behind_header(entry.transport_socket.take(), version));
-        }
-        self
     }
 }
 
@@ -99,7 +55,7 @@ pub enum ProxyProtocolVersion {
 }
 
 /// A socket that sends the header, and then continues as `present`. Without a socket, it continues in plain text.
-fn behind_header(
+pub(super) fn behind_header(
     present: Option<TransportSocket>,
     version: ProxyProtocolVersion,
 ) -> TransportSocket {
@@ -153,7 +109,7 @@ mod tests {
 
     use super::ProxyProtocolVersion::{V1, V2};
     use super::*;
-    use crate::build::setters::*;
+    use crate::build::all_setters::*;
     use crate::build::{self, eds_cluster, filter_chain, listener, upstream_tls};
 
     fn inner(outer: Option<&TransportSocket>) -> Option<TransportSocket> {

@@ -15,7 +15,7 @@ use super::text::{exactly, with_prefix};
 /// The rules are part of the listener. After a change, open connections keep the old rules until Envoy's drain time has passed. For
 /// rules that you revoke, use [`rbac_per_route`].
 ///
-/// gRPC servers have this filter too, see [`with_http_filter`](super::grpc::GrpcServerExt::with_http_filter). gRPC clients NACK it.
+/// gRPC servers have this filter too, see [`with_http_filter`](super::ListenerExt::with_http_filter). gRPC clients NACK it.
 #[must_use]
 pub fn rbac<S: Into<String>>(policies: impl IntoIterator<Item = (S, Policy)>) -> Rbac {
     let policies = policies.into_iter();
@@ -32,7 +32,7 @@ pub fn rbac<S: Into<String>>(policies: impl IntoIterator<Item = (S, Policy)>) ->
 }
 
 /// Replaces the policies of an [`rbac()`] filter for a route, a virtual host or a route configuration. Pass it to
-/// [`with_filter_config`](super::FilterConfigExt::with_filter_config) with the name of that filter.
+/// [`with_filter_config`](super::RouteScopeExt::with_filter_config) with the name of that filter.
 ///
 /// A change of routes applies to the next request, also on an open connection. Give the filter itself no policies, so that a route
 /// without this override denies each request. Without the filter, Envoy ignores the override and allows each request.
@@ -65,7 +65,7 @@ pub fn rbac_policy(principals: impl IntoIterator<Item = Principal>) -> Policy {
 ///
 /// The listener must validate client certificates, see
 /// [`DownstreamTlsExt::with_client_ca`](super::DownstreamTlsExt::with_client_ca), or for a gRPC server
-/// [`with_mutual_tls`](super::grpc::GrpcServerExt::with_mutual_tls).
+/// [`with_mutual_tls`](super::ListenerExt::with_mutual_tls).
 #[must_use]
 pub fn authenticated(name: impl Into<String>) -> Principal {
     let name = name.into();
@@ -82,8 +82,8 @@ pub fn authenticated(name: impl Into<String>) -> Principal {
 ///
 /// In a filter of a connection manager, [`http_filter_chain`](super::http_filter_chain) makes it match the address of the
 /// connection (`direct_remote_ip`). Behind an HTTP load balancer, that is the address of the load balancer, so set
-/// [trusted hops](super::TrustedHopsExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`). In the filters
-/// of a listener [with the PROXY protocol](super::tcp::ListenerProxyProtocolExt::with_proxy_protocol), it matches the header's address.
+/// [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`). In the filters
+/// of a listener [with the PROXY protocol](super::ListenerExt::with_proxy_protocol), it matches the header's address.
 ///
 /// **Setting `use_remote_address` or `xff_num_trusted_hops` yourself, for example in a patch, also selects the forwarded address.** With
 /// `use_remote_address: false` or any trusted hop, a client that reaches Envoy directly can pass with a forged `x-forwarded-for`.
@@ -160,7 +160,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::build::setters::*;
+    use crate::build::all_setters::*;
     use crate::build::{global_rate_limit, http_connection_manager, http_filter_chain};
 
     fn office() -> Principal {

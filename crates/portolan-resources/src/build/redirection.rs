@@ -11,11 +11,11 @@ const CALL: &str = "redirect";
 
 /// Redirects requests whose path starts with `prefix`, like the Gateway API's `RequestRedirect`. gRPC clients fail such calls.
 ///
-/// The path and the query stay. To change the path, add [`with_replaced_path`](super::gateway::HttpRouteExt::with_replaced_path)
-/// or [`with_replaced_prefix`](super::gateway::HttpRouteExt::with_replaced_prefix).
+/// The path and the query stay. To change the path, add [`with_replaced_path`](super::HttpRouteExt::with_replaced_path)
+/// or [`with_replaced_prefix`](super::HttpRouteExt::with_replaced_prefix).
 ///
 /// ```
-/// use portolan_resources::build::gateway::*;
+/// use portolan_resources::build::all_setters::*;
 /// use portolan_resources::build::{self, Redirect};
 ///
 /// // From http://shop.example/help/faq to https://docs.example/faq

@@ -1,7 +1,5 @@
-use std::time::Duration;
-
-use portolan_types::envoy::config::route::v3::header_matcher::HeaderMatchSpecifier;
-use portolan_types::envoy::config::route::v3::rate_limit::Action as LimitEntry;
+use portolan_types::envoy::config::core::v3::DataSource;
+use portolan_types::envoy::config::core::v3::data_source::Specifier;
 use portolan_types::envoy::config::route::v3::redirect_action::{
     PathRewriteSpecifier, SchemeRewriteSpecifier,
 };
@@ -10,14 +8,11 @@ use portolan_types::envoy::config::route::v3::route_action::ClusterSpecifier;
 use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
 use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
 use portolan_types::envoy::config::route::v3::{
-    HeaderMatcher, RedirectAction, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch,
-    VirtualHost, WeightedCluster,
+    DirectResponseAction, RedirectAction, RetryPolicy, Route, RouteAction, RouteConfiguration,
+    RouteMatch, VirtualHost, WeightedCluster,
 };
 
-use super::duration::duration;
-use super::escape::{escaped_location, escaped_path};
-use super::global_rate_limit::descriptor;
-use super::text::{exactly, with_prefix};
+use super::escape::escaped_location;
 
 /// A route configuration.
 ///
@@ -69,7 +64,7 @@ pub fn weighted_route<S: Into<String>>(
     split_route(prefix, clusters.into_iter().map(backend))
 }
 
-/// One cluster of a [`split_route`]. It has the setters for [headers](super::HeadersExt) and [filters](super::FilterConfigExt).
+/// One cluster of a [`split_route`]. It has the setters for [headers and filters](super::RouteScopeExt).
 #[must_use]
 pub fn weighted_backend(cluster: impl Into<String>, weight: u32) -> ClusterWeight {
     ClusterWeight {
@@ -123,10 +118,40 @@ pub fn prefix_redirect(prefix: impl Into<String>, replacement: impl Into<String>
     )
 }
 
+/// Redirects requests whose path starts with `prefix` to the same path on another host, with the status 301.
+///
+/// Envoy copies `host` into the `location` unchanged; [`redirect`](super::redirect()) checks that it is a host. gRPC clients fail
+/// such calls.
+#[must_use]
+pub fn host_redirect(prefix: impl Into<String>, host: impl Into<String>) -> Route {
+    let action = RedirectAction {
+        host_redirect: host.into(),
+        ..RedirectAction::default()
+    };
+    redirect(prefix, action)
+}
+
+/// Lets Envoy itself respond to requests whose path starts with `prefix`. The body is text, and can be empty.
+///
+/// Envoy NACKs a status outside 200 to 599, and by default a body of more than 4,096 bytes. gRPC clients fail such calls.
+#[must_use]
+pub fn direct_response(prefix: impl Into<String>, status: u16, body: impl Into<String>) -> Route {
+    let body = Some(body.into()).filter(|body| !body.is_empty());
+    let response = DirectResponseAction {
+        status: status.into(),
+        body: body.map(|body| DataSource {
+            specifier: Some(Specifier::InlineString(body)),
+            ..DataSource::default()
+        }),
+        ..DirectResponseAction::default()
+    };
+    route(prefix, Action::DirectResponse(response))
+}
+
 /// Retries failed requests at most `retries` times. `retry_on` lists Envoy's conditions, such as `5xx,reset`.
 ///
 /// gRPC clients use only the conditions `cancelled`, `deadline-exceeded`, `internal`, `resource-exhausted` and `unavailable`. They
-/// NACK a policy with 0 retries. [`RetryPolicyExt`](super::gateway::RetryPolicyExt) has the setters.
+/// NACK a policy with 0 retries. [`RetryPolicyExt`](super::RetryPolicyExt) has the setters.
 #[must_use]
 pub fn retry_policy(retry_on: impl Into<String>, retries: u32) -> RetryPolicy {
     RetryPolicy {
@@ -134,98 +159,6 @@ pub fn retry_policy(retry_on: impl Into<String>, retries: u32) -> RetryPolicy {
         num_retries: Some(retries),
         ..RetryPolicy::default()
     }
-}
-
-/// Setters for routes. Timeouts, retries, rewrites and rate limits have no effect on redirects.
-pub trait RouteExt: Sized {
-    /// Matches only requests that have this header with exactly this value. To send a header, see
-    /// [`HeadersExt`](super::HeadersExt).
-    #[must_use]
-    #[doc(alias = "headers")]
-    fn with_header(self, name: impl Into<String>, value: impl Into<String>) -> Self;
-
-    /// Sets the time for the complete response, retries included. Envoy's default is 15 s; zero disables the timeout.
-    ///
-    /// The default also ends a try with a longer timeout of its own, and a gRPC stream whose request is complete. Set zero for
-    /// such streams.
-    ///
-    /// gRPC clients ignore it. Use [`with_max_stream_duration`](super::RouteActionExt::with_max_stream_duration) for them.
-    #[must_use]
-    fn with_timeout(self, timeout: Duration) -> Self;
-
-    /// Retries failed requests, see [`retry_policy`].
-    #[must_use]
-    #[doc(alias = "retry_policy")]
-    fn with_retries(self, policy: RetryPolicy) -> Self;
-
-    /// Replaces the matched prefix of the path before the request is forwarded. gRPC clients send the path unchanged.
-    ///
-    /// To remove or replace whole segments, use [`with_replaced_prefix`](super::gateway::HttpRouteExt::with_replaced_prefix)
-    /// instead; Envoy NACKs a route with both. This setter replaces characters, so the segments `/api/` and the replacement `/` turn
-    /// `/api/users` into `//users`. Envoy ignores an empty replacement, and does not resolve a `..` in it. Characters that a path
-    /// cannot contain, such as a space or `?`, are percent-encoded. Existing escapes stay.
-    ///
-    /// If only the replacement ends with a slash, the route no longer matches paths in which `..` follows the prefix. Otherwise
-    /// `/img../admin` would pass the access rules for `/img`, and reach the backend as `/public/../admin`.
-    #[must_use]
-    fn with_prefix_rewrite(self, replacement: impl Into<String>) -> Self;
-
-    /// Sends a descriptor with these entries to the rate limit service, see
-    /// [`global_rate_limit`](super::global_rate_limit). Each call adds a descriptor. The request is allowed if the service
-    /// allows all of them. gRPC clients ignore it.
-    #[must_use]
-    #[doc(alias = "rate_limits")]
-    fn with_rate_limit(self, entries: impl IntoIterator<Item = LimitEntry>) -> Self;
-}
-
-impl RouteExt for Route {
-    fn with_header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        let header = HeaderMatcher {
-            name: name.into(),
-            header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(exactly(value))),
-            ..HeaderMatcher::default()
-        };
-        self.r#match.get_or_insert_default().headers.push(header);
-        self
-    }
-
-    fn with_timeout(self, timeout: Duration) -> Self {
-        forwarding(self, |action| action.timeout = Some(duration(timeout)))
-    }
-
-    fn with_retries(self, policy: RetryPolicy) -> Self {
-        forwarding(self, |action| action.retry_policy = Some(policy))
-    }
-
-    fn with_prefix_rewrite(mut self, replacement: impl Into<String>) -> Self {
-        let replacement = escaped_path(&replacement.into());
-        if let Some(requests) = &mut self.r#match
-            && let Some(PathSpecifier::Prefix(prefix)) = &requests.path_specifier
-            && replacement.ends_with('/')
-            && !prefix.ends_with('/')
-        {
-            let mut dots = with_prefix(format!("{prefix}.."));
-            dots.ignore_case = requests.case_sensitive == Some(false);
-            requests.headers.push(HeaderMatcher {
-                name: ":path".to_owned(),
-                header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(dots)),
-                invert_match: true,
-                ..HeaderMatcher::default()
-            });
-        }
-        forwarding(self, |action| action.prefix_rewrite = replacement)
-    }
-
-    fn with_rate_limit(self, entries: impl IntoIterator<Item = LimitEntry>) -> Self {
-        forwarding(self, |action| action.rate_limits.push(descriptor(entries)))
-    }
-}
-
-pub(super) fn forwarding(mut route: Route, change: impl FnOnce(&mut RouteAction)) -> Route {
-    if let Some(Action::Route(action)) = &mut route.action {
-        change(action);
-    }
-    route
 }
 
 fn forward(prefix: impl Into<String>, cluster: ClusterSpecifier) -> Route {

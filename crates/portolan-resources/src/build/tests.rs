@@ -160,16 +160,9 @@ fn an_empty_or_repeated_jwt_requirement_is_an_error() {
 fn the_table_of_tasks_has_each_builder() {
     let table = include_str!("tasks.md");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/build");
-    let folders = [folder.join("gateway"), folder];
     let mut missing = Vec::new();
-    for entry in folders
-        .iter()
-        .flat_map(|folder| fs::read_dir(folder).unwrap())
-    {
+    for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
-        if path.is_dir() {
-            continue;
-        }
         let source = fs::read_to_string(path).unwrap();
         for name in source.lines().filter_map(builder_name) {
             if !table.contains(&format!("`{name}(")) && !table.contains(&format!("`.{name}(")) {
@@ -177,7 +170,8 @@ fn the_table_of_tasks_has_each_builder() {
             }
         }
     }
-    // This function is hidden.
+    missing.sort();
+    // These functions are hidden.
     assert_eq!(missing, ["default_runtime", "is_valid_host_header"]);
 }
 
@@ -187,27 +181,4 @@ fn builder_name(line: &str) -> Option<&str> {
         return None;
     }
     line.split_once("fn ")?.1.split(['(', '<']).next()
-}
-
-mod released_imports {
-    use portolan_types::envoy::config::route::v3::Route;
-
-    use crate::build::setters::*;
-
-    trait OwnSetters {
-        fn with_method(self, method: &str) -> Self;
-    }
-
-    impl OwnSetters for Route {
-        fn with_method(self, method: &str) -> Self {
-            self.with_name(method)
-        }
-    }
-
-    #[test]
-    fn a_setter_of_the_user_stays_unambiguous() {
-        use crate::build::*;
-
-        assert_eq!(prefix_route("/", "web").with_method("own").name, "own");
-    }
 }

@@ -6,6 +6,7 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::common_tls_co
 };
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::downstream_tls_context::SessionTicketKeysType;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::subject_alt_name_matcher::SanType;
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::tls_parameters::TlsProtocol;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
     CertificateProviderPluginInstance, CertificateValidationContext, CommonTlsContext,
     DownstreamTlsContext, SdsSecretConfig, SubjectAltNameMatcher, TlsCertificate,
@@ -13,7 +14,6 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
 };
 use prost::{Message, Name};
 
-use super::sealed::Sealed;
 use super::secret::file;
 use super::text::exactly;
 use super::{ads, transport_socket};
@@ -21,9 +21,9 @@ use super::{ads, transport_socket};
 /// TLS for a listener. `certificate` is the name of a secret, see [`tls_certificate`](super::tls_certificate).
 ///
 /// Clients need no certificate, unless you use [`DownstreamTlsExt::with_client_ca`]. Envoy requests the secrets on its ADS
-/// stream; [`SecretSourceExt::with_secret_source`] names another source.
+/// stream; [`DownstreamTlsExt::with_secret_source`] names another source.
 ///
-/// gRPC servers NACK it. Give their listener [`with_mutual_tls`](super::grpc::GrpcServerExt::with_mutual_tls).
+/// gRPC servers NACK it. Give their listener [`with_mutual_tls`](super::ListenerExt::with_mutual_tls).
 #[must_use]
 pub fn downstream_tls(certificate: impl Into<String>) -> DownstreamTlsContext {
     DownstreamTlsContext {
@@ -41,7 +41,7 @@ pub fn downstream_tls(certificate: impl Into<String>) -> DownstreamTlsContext {
 /// `server_name` is a DNS name, an IP address, or a URI such as a SPIFFE ID. Envoy sends only a DNS name as SNI. An empty name
 /// matches no certificate.
 ///
-/// Envoy offers only TLS 1.2, so a backend that requires 1.3 gives 503. Add [`with_tls_1_3`](super::gateway::TlsVersionExt::with_tls_1_3).
+/// Envoy offers only TLS 1.2, so a backend that requires 1.3 gives 503. Add [`with_tls_1_3`](super::UpstreamTlsExt::with_tls_1_3).
 ///
 /// The check of a DNS name needs Envoy 1.33. An older one ignores it, and accepts each certificate of the authority.
 #[must_use]
@@ -60,7 +60,7 @@ pub fn upstream_tls(server_name: impl Into<String>, ca: impl Into<String>) -> Up
 
 /// TLS for a cluster, such as that of the control plane in a [`bootstrap`](super::bootstrap). The certificate authority is
 /// in the file `ca` on the client. `server_name` is as in [`upstream_tls`], so a DNS name needs Envoy 1.33.
-/// For TLS 1.3, add [`with_tls_1_3`](super::gateway::TlsVersionExt::with_tls_1_3).
+/// For TLS 1.3, add [`with_tls_1_3`](super::UpstreamTlsExt::with_tls_1_3).
 ///
 /// Envoy reads the file only when it creates the cluster. If your files change, use [`upstream_tls`] with
 /// [`UpstreamTlsExt::with_secret_source`] and a [`file_source`](super::file_source). Envoy rejects a file with two secrets, so a
@@ -86,7 +86,7 @@ pub fn upstream_tls_from_file(
 ///
 /// gRPC reads no secrets from the control plane. It takes its certificate and the authority from `provider`, a certificate provider of
 /// its bootstrap (gRFC A29), and NACKs the cluster if there is none. The channel needs xDS credentials, or it ignores these settings.
-/// Envoy does not implement certificate providers. The server's half is [`with_mutual_tls`](super::grpc::GrpcServerExt::with_mutual_tls).
+/// Envoy does not implement certificate providers. The server's half is [`with_mutual_tls`](super::ListenerExt::with_mutual_tls).
 #[must_use]
 pub fn grpc_upstream_tls(
     server_name: impl Into<String>,
@@ -163,6 +163,24 @@ pub trait DownstreamTlsExt: Sized {
     #[must_use]
     #[doc(alias = "alpn_protocols")]
     fn with_alpn<S: Into<String>>(self, protocols: impl IntoIterator<Item = S>) -> Self;
+
+    /// Requests the secrets from `source` instead of ADS, for example on an SDS stream or from a file.
+    ///
+    /// ```
+    /// use portolan_resources::build;
+    /// use portolan_resources::build::all_setters::*;
+    ///
+    /// let tls = build::downstream_tls("certificate")
+    ///     .with_client_ca("clients")
+    ///     .with_secret_source(build::sotw_service("control_plane"));
+    /// # drop(tls);
+    /// ```
+    ///
+    /// Call it last. It changes the secrets that the context names so far: the certificates, the authority for clients, and the
+    /// keys for session tickets. A later [`with_client_ca`](DownstreamTlsExt::with_client_ca) requests the authority from ADS.
+    #[must_use]
+    #[doc(alias = "sds_config")]
+    fn with_secret_source(self, source: ConfigSource) -> Self;
 }
 
 impl DownstreamTlsExt for DownstreamTlsContext {
@@ -180,30 +198,7 @@ impl DownstreamTlsExt for DownstreamTlsContext {
         set_alpn(&mut self.common_tls_context, protocols);
         self
     }
-}
 
-/// The setter for listeners whose secrets do not come from ADS.
-pub trait SecretSourceExt: Sealed {
-    /// Requests the secrets from `source` instead of ADS, for example on an SDS stream or from a file.
-    ///
-    /// ```
-    /// use portolan_resources::build;
-    /// use portolan_resources::build::setters::*;
-    ///
-    /// let tls = build::downstream_tls("certificate")
-    ///     .with_client_ca("clients")
-    ///     .with_secret_source(build::sotw_service("control_plane"));
-    /// # drop(tls);
-    /// ```
-    ///
-    /// Call it last. It changes the secrets that the context names so far: the certificates, the authority for clients, and the
-    /// keys for session tickets. A later [`with_client_ca`](DownstreamTlsExt::with_client_ca) requests the authority from ADS.
-    #[must_use]
-    #[doc(alias = "sds_config")]
-    fn with_secret_source(self, source: ConfigSource) -> Self;
-}
-
-impl SecretSourceExt for DownstreamTlsContext {
     fn with_secret_source(mut self, source: ConfigSource) -> Self {
         for secret in self.common_tls_context.iter_mut().flat_map(secrets) {
             secret.sds_config = Some(source.clone());
@@ -244,6 +239,13 @@ pub trait UpstreamTlsExt: Sized {
     #[must_use]
     #[doc(alias = "alpn_protocols")]
     fn with_alpn<S: Into<String>>(self, protocols: impl IntoIterator<Item = S>) -> Self;
+
+    /// Offers TLS 1.3 beside 1.2. Envoy's default for clusters is only 1.2, so a backend that requires 1.3 gives 503.
+    ///
+    /// gRPC clients NACK it, and do not need it.
+    #[must_use]
+    #[doc(alias = "tls_maximum_protocol_version")]
+    fn with_tls_1_3(self) -> Self;
 }
 
 impl UpstreamTlsExt for UpstreamTlsContext {
@@ -283,6 +285,13 @@ impl UpstreamTlsExt for UpstreamTlsContext {
 
     fn with_alpn<S: Into<String>>(mut self, protocols: impl IntoIterator<Item = S>) -> Self {
         set_alpn(&mut self.common_tls_context, protocols);
+        self
+    }
+
+    fn with_tls_1_3(mut self) -> Self {
+        let context = self.common_tls_context.get_or_insert_default();
+        let parameters = context.tls_params.get_or_insert_default();
+        parameters.tls_maximum_protocol_version = TlsProtocol::TlSv13.into();
         self
     }
 }

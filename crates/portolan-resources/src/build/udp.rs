@@ -15,7 +15,7 @@ use super::{listener, listener_filter};
 ///
 /// The datagrams from one address and port are a session, which keeps its endpoint and ends after a minute without a datagram.
 /// **A cluster has at most 1,024 sessions, and Envoy drops the datagrams of further clients.** DNS clients use a new port for each
-/// query, so raise [`with_max_connections`](super::CircuitBreakerExt::with_max_connections) for them.
+/// query, so raise [`with_max_connections`](super::ClusterExt::with_max_connections) for them.
 ///
 /// Envoy drops datagrams above 1,500 bytes unless you [raise the limit](super#from-task-to-patch).
 ///

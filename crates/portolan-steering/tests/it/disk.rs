@@ -3,7 +3,7 @@ use std::path::Path;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan_core::{Snapshot, SnapshotWriter};
-use portolan_resources::build::setters::*;
+use portolan_resources::build::all_setters::*;
 use portolan_resources::{AddTyped, build};
 use portolan_steering::{DiskStore, Steering, SteeringBuilder, Until};
 use portolan_testkit::fixture;

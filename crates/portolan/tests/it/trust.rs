@@ -5,7 +5,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use portolan::build::all_setters::*;
 use portolan::core::well_known::{LISTENER, ROUTE, SECRET};
 use portolan::prelude::*;
 use portolan::steering::{DiskStore, Steering, Until};

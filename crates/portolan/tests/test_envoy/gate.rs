@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use portolan::build::all_setters::*;
 use portolan::envoy_gate::EnvoyGate;
 use portolan::prelude::*;
 use portolan::testing::free_address;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use portolan::core::SnapshotBuilder;
-use portolan::resources::build::{HttpConnectionManagerExt, RouteExt};
+use portolan::resources::build::{HttpConnectionManagerExt, HttpRouteExt};
 use portolan::resources::{AddTyped, build};
 use portolan::types::envoy::config::core::v3::data_source::Specifier;
 use portolan::types::envoy::config::core::v3::grpc_service::{EnvoyGrpc, TargetSpecifier};

@@ -12,7 +12,7 @@ use portolan::consistency::Checks;
 use portolan::consistency::schema::{RegexLimit, Validator};
 use portolan::core::well_known::SECRET;
 use portolan::core::{NodeId, SnapshotBuilder, StreamError};
-use portolan::resources::build::RouteExt as _;
+use portolan::resources::build::HttpRouteExt as _;
 use portolan::resources::{AddTyped, EnvoyReferences, build};
 use portolan::server::{Admission, AdmissionRequest, Callbacks, Event, ResponseInfo, StreamInfo};
 use portolan::translator::{BoxError, Feed, Follower, ModelSource};

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Tracked};
 use portolan::types::envoy::config::route::v3::{Route, VirtualHost};

@@ -2,7 +2,7 @@
 
 use portolan_core::{References as _, well_known};
 use portolan_files::{FieldsExt, Printer, json, typed_config};
-use portolan_resources::build::setters::*;
+use portolan_resources::build::all_setters::*;
 use portolan_resources::{EnvoyReferences, build};
 use prost::Message as _;
 

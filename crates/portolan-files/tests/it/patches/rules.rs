@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portolan_files::{FieldsExt, json, typed_config};
 use portolan_resources::build;
-use portolan_resources::build::setters::*;
+use portolan_resources::build::all_setters::*;
 use portolan_types::Any;
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, LbPolicy};

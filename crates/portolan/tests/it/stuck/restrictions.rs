@@ -42,7 +42,7 @@ impl Dice {
     }
 
     /// Turns the `admins` filter on, or the `login` filter off.
-    fn override_filter<T: build::FilterConfigExt>(&mut self, place: T) -> T {
+    fn override_filter<T: build::RouteScopeExt>(&mut self, place: T) -> T {
         if self.below(2) == 0 {
             return place.with_filter_config("admins", &build::rbac_per_route::<&str>([]));
         }

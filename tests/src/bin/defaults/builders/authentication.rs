@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use hyper::Response;
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan_tests::{Backend, TestError};
 

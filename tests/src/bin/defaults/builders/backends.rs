@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use hyper::{Response, StatusCode};
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::config::cluster::v3::Cluster;

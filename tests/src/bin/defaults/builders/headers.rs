@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use hyper::Response;
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan_tests::{Backend, TestError, ensure};
 use tokio::sync::mpsc::unbounded_channel;

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use portolan::build::Redirect;
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan_tests::TestError;
 

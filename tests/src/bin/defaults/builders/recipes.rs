@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use hyper::Response;
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan_tests::{Authority, Backend, TestError};

@@ -5,7 +5,6 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use hyper::Response;
-use portolan::build::gateway::*;
 use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::types::envoy::config::route::v3::Route;

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use portolan::build::tcp::ProxyProtocolVersion::{V1, V2};
-use portolan::build::tcp::*;
 use portolan::consistency::Checks;
 use portolan::consistency::schema::RegexLimit;
 use portolan::prelude::*;

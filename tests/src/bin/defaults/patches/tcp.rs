@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use portolan::build::gateway::*;
 use portolan::files::{FieldsExt, json, typed_config};
 use portolan::prelude::*;
 use portolan_tests::{Backend, TestError, ensure, eventually, free_address};

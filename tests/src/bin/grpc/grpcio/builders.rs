@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use hyper::Response;
-use portolan::build::gateway::*;
 use portolan::prelude::*;
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan::types::envoy::config::endpoint::v3::LocalityLbEndpoints;

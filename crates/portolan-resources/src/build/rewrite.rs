@@ -7,9 +7,9 @@ use portolan_types::envoy::config::route::v3::route::Action;
 use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
 use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
 
-use crate::build::error::{InvalidSetting, check_path};
-use crate::build::route_match::RouteMatchExt as _;
-use crate::build::text::{escape_regex, regex};
+use super::error::{InvalidSetting, check_path};
+use super::route_setters::HttpRouteExt as _;
+use super::text::{escape_regex, regex};
 
 pub(super) fn replace_prefix(
     mut route: Route,

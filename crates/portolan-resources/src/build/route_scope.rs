@@ -1,14 +1,23 @@
 use portolan_types::envoy::config::core::v3::header_value_option::HeaderAppendAction;
 use portolan_types::envoy::config::core::v3::{HeaderValue, HeaderValueOption};
 use portolan_types::envoy::config::route::v3::weighted_cluster::ClusterWeight;
-use portolan_types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
+use portolan_types::envoy::config::route::v3::{
+    FilterConfig, Route, RouteConfiguration, VirtualHost,
+};
+use prost::{Message, Name};
 
 use super::escape::{literal_format, response_header_name};
+use super::extension::packed;
 use super::format::Format;
-use super::sealed::Sealed;
 
-/// Changes headers for a route, a virtual host, a route configuration, or one cluster of a weighted route.
+/// Setters that a route, a virtual host, a route configuration and one cluster of a weighted route have in common.
 ///
+/// # Filters
+/// Each of these messages can override the configuration of HTTP filters. The most specific override applies. gRPC
+/// clients NACK a route configuration with an override for a filter that they lack, and `grpcio` also one with a
+/// disabled filter.
+///
+/// # Headers
 /// Each value is a [`Format`], which can have commands such as `%DOWNSTREAM_REMOTE_ADDRESS%`. To append a value, or to set one from
 /// your model, use [`LiteralHeadersExt`].
 ///
@@ -23,7 +32,7 @@ use super::sealed::Sealed;
 ///
 /// ```
 /// use portolan_resources::build;
-/// use portolan_resources::build::setters::*;
+/// use portolan_resources::build::all_setters::*;
 ///
 /// let route = build::prefix_route("/", "web")
 ///     .with_request_header("x-tenant", "shop")
@@ -31,7 +40,7 @@ use super::sealed::Sealed;
 ///     .with_response_header("strict-transport-security", "max-age=31536000");
 /// # drop(route);
 /// ```
-pub trait HeadersExt: Sealed {
+pub trait RouteScopeExt: Sized {
     /// Sets a header of the request to the backend. The backend never sees a value that the client sent, even if `value` is empty.
     #[must_use]
     #[doc(alias = "request_headers_to_add")]
@@ -51,9 +60,26 @@ pub trait HeadersExt: Sealed {
     #[must_use]
     #[doc(alias = "response_headers_to_remove")]
     fn without_response_header(self, name: impl Into<String>) -> Self;
+
+    /// Overrides the configuration of the filter `name`. Some filters have a separate message for this. `config` can also
+    /// be an [`Any`](portolan_types::Any).
+    #[must_use]
+    #[doc(alias = "typed_per_filter_config")]
+    fn with_filter_config<M: Message + Name>(self, name: impl Into<String>, config: &M) -> Self;
+
+    /// Disables the filter `name`.
+    #[must_use]
+    #[doc(alias = "disabled")]
+    fn without_filter(self, name: impl Into<String>) -> Self {
+        let disabled = FilterConfig {
+            disabled: true,
+            ..FilterConfig::default()
+        };
+        self.with_filter_config(name, &disabled)
+    }
 }
 
-/// Like [`HeadersExt`], for values that are text and no format, such as those of a tenant. gRPC clients ignore these settings.
+/// Like the header setters of [`RouteScopeExt`], for values that are text and no format, such as those of a tenant. gRPC clients ignore these settings.
 ///
 /// A value arrives unchanged, unless HTTP forbids it:
 ///
@@ -62,7 +88,7 @@ pub trait HeadersExt: Sealed {
 /// - Envoy responds with 503 if the header of a request has another control character than a tab, or an invalid name.
 ///
 /// The setters for one header apply in the order of the calls: setting or removing it discards the values that you appended before.
-pub trait LiteralHeadersExt: Sealed {
+pub trait LiteralHeadersExt: Sized {
     /// Sets a header of the request to the backend, and replaces the values that the client sent.
     #[must_use]
     #[doc(alias = "request_headers_to_add")]
@@ -85,9 +111,9 @@ pub trait LiteralHeadersExt: Sealed {
     -> Self;
 }
 
-macro_rules! headers {
+macro_rules! setters {
     ($($message:ty)*) => {$(
-        impl HeadersExt for $message {
+        impl RouteScopeExt for $message {
             fn with_request_header(mut self, name: impl Into<String>, value: impl Into<Format>) -> Self {
                 set(&mut self.request_headers_to_add, name.into(), value.into().0);
                 self
@@ -110,6 +136,11 @@ macro_rules! headers {
                 let name = name.into();
                 forget(&mut self.response_headers_to_add, &response_header_name(&name));
                 self.response_headers_to_remove.push(name);
+                self
+            }
+
+            fn with_filter_config<M: Message + Name>(mut self, name: impl Into<String>, config: &M) -> Self {
+                self.typed_per_filter_config.insert(name.into(), packed(config));
                 self
             }
         }
@@ -137,7 +168,7 @@ macro_rules! headers {
     )*};
 }
 
-headers! { Route VirtualHost RouteConfiguration ClusterWeight }
+setters! { Route VirtualHost RouteConfiguration ClusterWeight }
 
 fn set(added: &mut Vec<HeaderValueOption>, key: String, value: String) {
     forget(added, &key);

@@ -6,9 +6,8 @@ use portolan_types::envoy::config::route::v3::RetryPolicy;
 use portolan_types::envoy::config::route::v3::retry_policy::retry_host_predicate::ConfigType;
 use portolan_types::envoy::config::route::v3::retry_policy::{RetryBackOff, RetryHostPredicate};
 
-use crate::build::duration::duration;
-use crate::build::error::InvalidSetting;
-use crate::build::sealed::Sealed;
+use super::duration::duration;
+use super::error::InvalidSetting;
 
 /// Envoy ignores the list of status codes without this word in `retry_on`.
 const STATUS_CONDITION: &str = "retriable-status-codes";
@@ -21,7 +20,7 @@ const PREVIOUS_HOSTS: &str =
 const HOST_SELECTIONS: i64 = 20;
 
 /// Setters for a [`retry_policy`](crate::build::retry_policy).
-pub trait RetryPolicyExt: Sealed {
+pub trait RetryPolicyExt: Sized {
     /// Also retries the responses with one of these codes, and adds Envoy's condition for that. gRPC clients ignore it.
     ///
     /// # Errors
@@ -35,7 +34,7 @@ pub trait RetryPolicyExt: Sealed {
     /// Limits the time until the response of each try starts, also of the first. gRPC clients ignore it.
     ///
     /// Envoy retries after this timeout if the policy has the condition `reset`, `5xx` or `gateway-error`, and otherwise responds with
-    /// 504. It ignores zero, and a time that is not below the route's [`with_timeout`](crate::build::RouteExt::with_timeout).
+    /// 504. It ignores zero, and a time that is not below the route's [`with_timeout`](crate::build::HttpRouteExt::with_timeout).
     /// That is 15 s by default, so a longer try needs both.
     #[must_use]
     #[doc(alias = "per_try_timeout")]

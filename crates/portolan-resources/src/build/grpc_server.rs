@@ -1,19 +1,4 @@
-//! The setters for the listeners of xDS-enabled gRPC servers.
-//!
-//! Import them with `use portolan::build::grpc::*`. The prelude lacks them, so they cannot collide with the methods of your own
-//! traits. The functions for gRPC are in the [parent module](super#from-task-to-call).
-//!
-//! ```
-//! use portolan_resources::build;
-//! use portolan_resources::build::grpc::*;
-//!
-//! let cart = build::rbac_policy([build::authenticated("spiffe://example.org/cart")]);
-//! let listener = build::grpc_server_listener("0.0.0.0:50051".parse()?)
-//!     .with_mutual_tls("mesh")?
-//!     .with_http_filter("rbac", &build::rbac([("cart", cart)]))?;
-//! # drop(listener);
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
+//! Mutual TLS and HTTP filters for the listeners of xDS-enabled gRPC servers.
 
 use portolan_types::Any;
 use portolan_types::envoy::config::listener::v3::filter::ConfigType;
@@ -26,75 +11,39 @@ use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
 };
 use prost::{Message, Name};
 
-use super::sealed::Sealed;
 use super::tls::tls_socket;
 use super::{HttpConnectionManagerExt, InvalidSetting, client_address};
 
-/// Setters for a [`grpc_server_listener`](super::grpc_server_listener). They apply to each of its filter chains.
-pub trait GrpcServerExt: Sealed {
-    /// Requires TLS, and a client certificate of the authority. The other half is [`grpc_upstream_tls`](super::grpc_upstream_tls).
-    ///
-    /// The server takes its certificate and the authority from `provider`, a certificate provider of its bootstrap (gRFC A29), and
-    /// NACKs the listener if there is none. **The server needs xDS credentials, or it ignores this setting and serves plain text.**
-    ///
-    /// Each client with a certificate of the authority can call. To admit only some, add an [`rbac`](super::rbac()) filter with
-    /// [`authenticated`](super::authenticated).
-    ///
-    /// # Errors
-    /// The listener is not one for a server, such as an [`api_listener`](super::api_listener), or the provider's name is empty.
-    #[doc(
-        alias = "tls_certificate_provider_instance",
-        alias = "ca_certificate_provider_instance"
-    )]
-    fn with_mutual_tls(self, provider: impl Into<String>) -> Result<Self, InvalidSetting>;
-
-    /// Adds an HTTP filter behind the other ones, and before the router.
-    ///
-    /// Of the builders' filters, gRPC servers have only [`rbac`](super::rbac()), and NACK a listener with another one. A denied call fails
-    /// with `PERMISSION_DENIED`. The path of a call is `/package.Service/Method`.
-    ///
-    /// Any change to the listener drains the server's connections. New calls use the new rules. Open streams keep the old ones until the
-    /// server ends them after its drain grace time, ten minutes by default (gRFC A36).
-    ///
-    /// # Errors
-    /// The listener is not one for a server, such as an [`api_listener`](super::api_listener).
-    #[doc(alias = "http_filters")]
-    fn with_http_filter<M: Message + Name>(
-        self,
-        name: impl Into<String>,
-        config: &M,
-    ) -> Result<Self, InvalidSetting>;
+pub(super) fn with_mutual_tls(
+    mut listener: Listener,
+    provider: impl Into<String>,
+) -> Result<Listener, InvalidSetting> {
+    const CALL: &str = "with_mutual_tls";
+    let provider = provider.into();
+    if provider.is_empty() {
+        let rule = "a certificate provider has the name that it has in the server's bootstrap";
+        return Err(InvalidSetting::new(CALL, &provider, rule));
+    }
+    let socket = tls_socket(&mutual_tls(provider));
+    change_chains(CALL, &mut listener, &|chain, _| {
+        chain.transport_socket = Some(socket.clone());
+    })?;
+    Ok(listener)
 }
 
-impl GrpcServerExt for Listener {
-    fn with_mutual_tls(mut self, provider: impl Into<String>) -> Result<Self, InvalidSetting> {
-        const CALL: &str = "with_mutual_tls";
-        let provider = provider.into();
-        if provider.is_empty() {
-            let rule = "a certificate provider has the name that it has in the server's bootstrap";
-            return Err(InvalidSetting::new(CALL, &provider, rule));
+pub(super) fn with_http_filter<M: Message + Name>(
+    mut listener: Listener,
+    name: impl Into<String>,
+    config: &M,
+) -> Result<Listener, InvalidSetting> {
+    let name = name.into();
+    change_chains("with_http_filter", &mut listener, &|chain, manager| {
+        let manager = client_address::resolved(manager.with_filter(&name, config));
+        if let Some(last) = chain.filters.last_mut() {
+            last.config_type = Some(ConfigType::TypedConfig(Any::pack(&manager)));
         }
-        let socket = tls_socket(&mutual_tls(provider));
-        change_chains(CALL, &mut self, &|chain, _| {
-            chain.transport_socket = Some(socket.clone());
-        })?;
-        Ok(self)
-    }
-
-    fn with_http_filter<M: Message + Name>(
-        mut self,
-        name: impl Into<String>,
-        config: &M,
-    ) -> Result<Self, InvalidSetting> {
-        let name = name.into();
-        change_chains("with_http_filter", &mut self, &|chain, manager| {
-            let manager = client_address::resolved(manager.with_filter(&name, config));
-            if let Some(last) = chain.filters.last_mut() {
-                last.config_type = Some(ConfigType::TypedConfig(Any::pack(&manager)));
-            }
-        })?;
-        Ok(self)
-    }
+    })?;
+    Ok(listener)
 }
 
 /// Passes each chain with its connection manager. Another kind of listener is an error, because it would stay open to all callers.
@@ -149,7 +98,8 @@ mod tests {
 
     use super::*;
     use crate::build::{
-        api_listener, grpc_server_listener, http_connection_manager, rbac, tcp_listener,
+        ListenerExt, api_listener, grpc_server_listener, http_connection_manager, rbac,
+        tcp_listener,
     };
 
     fn address() -> SocketAddr {
