@@ -10,11 +10,10 @@ use anyhow::{Context, Result, ensure};
 use crate::workspace::Workspace;
 
 /// The other crates have cycles, such as a type and its builder, or functions that call each other.
-const CRATES: [&str; 6] = [
+const CRATES: [&str; 5] = [
     "portolan-engine",
     "portolan-replicas",
     "portolan-resources",
-    "portolan-rest",
     "portolan-steering",
     "portolan-testkit",
 ];

@@ -44,21 +44,6 @@ const LAYERS: &[(&str, &[&str])] = &[
         &["portolan-core", "portolan-engine", "portolan-types"],
     ),
     (
-        "portolan-rest",
-        &["portolan-files", "portolan-server", "portolan-types"],
-    ),
-    ("portolan-directory", &["portolan-translator"]),
-    (
-        "portolan-envoy-gate",
-        &[
-            "portolan-core",
-            "portolan-files",
-            "portolan-resources",
-            "portolan-translator",
-            "portolan-types",
-        ],
-    ),
-    (
         "portolan-etcd",
         &[
             "portolan-admin",
@@ -140,14 +125,11 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-cache",
             "portolan-consistency",
             "portolan-core",
-            "portolan-directory",
             "portolan-engine",
-            "portolan-envoy-gate",
             "portolan-explain",
             "portolan-files",
             "portolan-replicas",
             "portolan-resources",
-            "portolan-rest",
             "portolan-server",
             "portolan-steering",
             "portolan-translator",
@@ -188,8 +170,6 @@ const TESTED_WITH: &[(&str, &str)] = &[
     ("portolan-explain", "portolan-references"),
     ("portolan-explain", "portolan-resources"),
     ("portolan-references", "portolan-types"),
-    ("portolan-rest", "portolan-cache"),
-    ("portolan-rest", "portolan-resources"),
     ("portolan-steering", "portolan-testkit"),
 ];
 

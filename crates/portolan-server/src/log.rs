@@ -250,7 +250,7 @@ impl ClientLog {
     /// A client has polled a path of the REST variant that the routes do not have.
     pub(crate) fn unserved_rest(&self, peer: Option<SocketAddr>, path: &str) {
         let peer = peer.map(field::display);
-        let remedy = "set the client's api_type to DELTA_GRPC or GRPC, or serve REST: with --rest for `portolan serve`, or with the routes of the crate portolan-rest";
+        let remedy = "set the client's api_type to DELTA_GRPC or GRPC, or serve REST: with --rest for `portolan serve`, or with portolan::rest::routes";
         self.unserved_rest.write(path, |suppressed| {
             tracing::warn!(
                 peer,

@@ -34,7 +34,7 @@ pub fn delta_service(cluster: impl Into<String>) -> ConfigSource {
 /// A `ConfigSource` for Envoys that request their resources as JSON after each `delay`. `cluster` is the client's cluster for
 /// the management server.
 ///
-/// Use it only if the network does not pass gRPC. The server needs the routes of the crate `portolan-rest`.
+/// Use it only if the network does not pass gRPC. The server needs the routes of `portolan::rest`.
 #[must_use]
 pub fn rest_service(cluster: impl Into<String>, delay: Duration) -> ConfigSource {
     of(ConfigSourceSpecifier::ApiConfigSource(ApiConfigSource {

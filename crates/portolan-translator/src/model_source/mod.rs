@@ -22,7 +22,7 @@ use crate::BoxError;
 /// The source of truth for a model, such as a directory, a database or an API server.
 ///
 /// A source implements one attempt to read the model and its changes. [`Publisher::follow`](crate::Publisher::follow)
-/// repeats failed attempts, keeps the last valid model, and reports the lag. The crates `portolan-directory`,
+/// repeats failed attempts, keeps the last valid model, and reports the lag. `portolan::directory` and the crates
 /// `portolan-etcd` and `portolan-kubernetes` contain sources. To call a function at an interval, use [`Polled`].
 ///
 /// ```no_run

@@ -26,6 +26,8 @@ mod lifetime;
 mod lost_streams;
 mod refused_secrets;
 mod released;
+#[cfg(feature = "rest")]
+mod rest;
 #[cfg(feature = "steering")]
 mod rows;
 mod secrets;

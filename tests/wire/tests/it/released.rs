@@ -161,7 +161,7 @@ async fn the_released_rest_routes_exist() -> Result<(), TestError> {
     let plane = ControlPlane::builder(NodeId::default(), translate).start();
     let status = async |kind: &str| {
         let request = Request::post(format!("/v3/discovery:{kind}")).body(Body::from("no JSON"))?;
-        let response = portolan_rest::routes(plane.xds()).oneshot(request).await?;
+        let response = portolan::rest::routes(plane.xds()).oneshot(request).await?;
         Ok::<_, TestError>(response.status())
     };
     for kind in [

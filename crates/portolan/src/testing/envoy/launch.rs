@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use portolan_envoy_gate::EnvoyGate;
+use crate::envoy_gate::EnvoyGate;
 use portolan_resources::build::{self, BootstrapExt};
 use portolan_server::XdsServer;
 use portolan_server::transport::Incoming;

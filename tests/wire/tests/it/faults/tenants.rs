@@ -48,7 +48,7 @@ async fn start(operator: Option<&'static str>) -> Result<(Vec<Channel>, impl Siz
         .routes()
         .into_axum_router()
         .merge(admin.routes());
-    let routes = routes.merge(portolan_rest::routes(plane.xds()));
+    let routes = routes.merge(portolan::rest::routes(plane.xds()));
     let incoming = Incoming::bind("127.0.0.1:0")?;
     let address = incoming.local_addr()?;
     let serve = plane.serve(incoming).with_routes(routes.into());

@@ -1,10 +1,10 @@
-//! Follows the files in a directory as the model of a Portolan control plane.
+//! Follows the files in a directory as the control plane's model.
 //!
 //! ```no_run
 //! use std::net::SocketAddr;
 //!
-//! use portolan_directory::{DirectorySource, Files};
-//! use portolan_translator::{BoxError, Publisher};
+//! use portolan::directory::{DirectorySource, Files};
+//! use portolan::{BoxError, Publisher};
 //!
 //! /// Each file contains one address.
 //! fn read(files: &Files) -> Result<Vec<SocketAddr>, BoxError> {
@@ -33,9 +33,9 @@ use portolan_translator::{BoxError, Feed, ModelSource};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::listing::Directory;
+use crate::directory::listing::Directory;
 #[doc(hidden)]
-pub use crate::listing::Stamp;
+pub use crate::directory::listing::Stamp;
 
 /// The content of each file, by its path relative to the directory.
 pub type Files = BTreeMap<PathBuf, Vec<u8>>;

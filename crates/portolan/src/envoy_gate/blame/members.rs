@@ -8,7 +8,7 @@ use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::Culprit;
-use crate::fold::Key;
+use crate::envoy_gate::fold::Key;
 
 /// The fields with members.
 const FILTER_CHAINS: u32 = 3;

@@ -19,10 +19,10 @@ use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
 
 use self::bisection::first_invalid;
 use self::members::Members;
-use crate::fold::{Fold, FoldedResource, Key};
-use crate::process::Run;
-use crate::proxies::Proxies;
-use crate::{EnvoyGateError, Rejection};
+use crate::envoy_gate::fold::{Fold, FoldedResource, Key};
+use crate::envoy_gate::process::Run;
+use crate::envoy_gate::proxies::Proxies;
+use crate::envoy_gate::{EnvoyGateError, Rejection};
 
 /// How many resources that were inlined into the invalid part are left out in turn.
 const MAX_PIECES: usize = 16;

@@ -10,8 +10,8 @@ use portolan_types::envoy::service::discovery::v3::DiscoveryRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::conversion::Conversion;
-use crate::problem::Problem;
+use crate::rest::conversion::Conversion;
+use crate::rest::problem::Problem;
 
 /// The maximum size of a request in bytes. Envoy's node has about 100 kB, and each name is part of the request.
 const MAX_REQUEST: usize = 4 << 20;

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::Files;
+use crate::directory::Files;
 
 /// The limit for nested folders, since symbolic links can form a cycle.
 const MAX_DEPTH: usize = 16;

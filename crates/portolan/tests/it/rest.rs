@@ -30,7 +30,7 @@ fn server() -> XdsServer {
 
 async fn post(xds: &XdsServer, path: &str, body: impl Into<Body>) -> (StatusCode, Value) {
     let request = Request::post(path).body(body.into()).unwrap();
-    let response = portolan_rest::routes(xds).call(request).await.unwrap();
+    let response = portolan::rest::routes(xds).call(request).await.unwrap();
     let (head, body) = response.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     let json = serde_json::from_slice(&body).unwrap_or_default();
@@ -132,7 +132,7 @@ async fn errors_have_a_status_and_a_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn incomplete_requests_have_limited_memory_and_time() {
-    let mut routes = portolan_rest::routes(&server());
+    let mut routes = portolan::rest::routes(&server());
     let mut post = |body| routes.call(Request::post("/v3/discovery:clusters").body(body).unwrap());
     let start = bytes::Bytes::from(vec![b' '; 4 << 20]);
     let mut calls = tokio::task::JoinSet::new();
@@ -175,7 +175,7 @@ async fn only_a_local_client_can_poll_a_private_key() {
         };
         let request = Request::post("/v3/discovery:secrets").extension(connection);
         let request = request.body(Body::from(body.clone())).unwrap();
-        let response = portolan_rest::routes(&xds).call(request).await.unwrap();
+        let response = portolan::rest::routes(&xds).call(request).await.unwrap();
         assert_eq!(response.status(), expected, "{ip:?}");
     }
 }

@@ -11,9 +11,9 @@
 //! Envoy neither fetches resources nor opens connections.
 //!
 //! ```no_run
-//! use portolan_core::Snapshot;
-//! use portolan_envoy_gate::{EnvoyGate, Verdict};
-//! use portolan_resources::{AddTyped, build};
+//! use portolan::core::Snapshot;
+//! use portolan::envoy_gate::{EnvoyGate, Verdict};
+//! use portolan::{AddTyped, build};
 //!
 //! let mut snapshot = Snapshot::builder();
 //! let routes = [build::prefix_route("/", "nowhere")];

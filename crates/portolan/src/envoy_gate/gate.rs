@@ -6,8 +6,8 @@ use std::fmt;
 use portolan_core::Snapshot;
 use portolan_translator::{Gate, GateError, Proposal};
 
-use crate::accepted::content;
-use crate::{EnvoyGate, EnvoyGateError, Rejection};
+use crate::envoy_gate::accepted::content;
+use crate::envoy_gate::{EnvoyGate, EnvoyGateError, Rejection};
 
 /// Denies a snapshot that Envoy rejects, with a [`Rejection`] as the reason. It also denies the snapshot if there is no
 /// verdict, with an [`EnvoyGateError`]. If that is a fault of the machine, the loop [tries again](GateError::no_verdict).

@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower_service::Service;
 
-use crate::problem::Problem;
+use crate::rest::problem::Problem;
 
 /// The header of a gRPC message: a flag for compression, and the length.
 const HEADER: usize = 5;

@@ -1,4 +1,4 @@
-//! The REST variant of the xDS protocol for the Portolan control plane.
+//! The REST variant of the xDS protocol.
 //!
 //! Envoy uses it if the `api_type` of a `ConfigSource` is `REST`, for example behind a network that passes only plain HTTP. It
 //! then requests each type again and again: every `refresh_delay`, it sends a discovery request as JSON, and receives a
@@ -11,11 +11,10 @@
 //! callbacks. The reason is only in Envoy's log.
 //!
 //! ```no_run
-//! use portolan_server::XdsServer;
-//! use portolan_server::transport::{Incoming, shutdown_signal};
+//! use portolan::{Incoming, XdsServer, shutdown_signal};
 //!
 //! # async fn example(xds: XdsServer) -> Result<(), Box<dyn std::error::Error>> {
-//! let routes = xds.routes().into_axum_router().merge(portolan_rest::routes(&xds));
+//! let routes = xds.routes().into_axum_router().merge(portolan::rest::routes(&xds));
 //! xds.serve(Incoming::bind("[::]:18000")?)
 //!     // Without it, clients need HTTP/2.
 //!     .with_transport(xds.transport().accept_http1(true))
@@ -49,7 +48,7 @@ mod leases;
 mod problem;
 mod request;
 
-/// The version of `axum` whose types are in the API of this crate.
+/// The version of `axum` whose types are in the API of this module.
 #[doc(no_inline)]
 pub use axum;
 use axum::Router;
@@ -61,11 +60,11 @@ use portolan_server::XdsServer;
 use portolan_server::service::{Cds, Ecds, Eds, Lds, Rds, Rtds, Sds, ServiceKind, Srds};
 use prost::Message as _;
 
-use crate::conversion::Conversion;
-use crate::problem::Problem;
-use crate::request::RequestReader;
+use crate::rest::conversion::Conversion;
+use crate::rest::problem::Problem;
+use crate::rest::request::RequestReader;
 
-/// The routes for a server, see the [documentation of the crate](crate).
+/// The routes for a server, see the [module documentation](self).
 pub fn routes(xds: &XdsServer) -> Router {
     Router::new()
         .route("/v3/discovery:listeners", post(discover::<Lds>))

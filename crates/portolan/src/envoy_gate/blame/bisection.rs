@@ -1,7 +1,7 @@
 //! Finds the first item that Envoy rejects together with those before it.
 
-use crate::EnvoyGateError;
-use crate::process::Run;
+use crate::envoy_gate::EnvoyGateError;
+use crate::envoy_gate::process::Run;
 
 /// The position of that item, or `None` if Envoy also rejects the empty list. `run` validates so many items from the start.
 ///
