@@ -80,7 +80,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),
     gate("postgres", "a gateway on PostgreSQL reports each edit, and loses no request in crashes", adapters::postgres),
     gate("all-cases", "the tests of the whole workspace with all random cases", test::all_cases),
-    gate("other-lints", "clippy on fuzz/ and tests/clients/rust, warnings denied", lint::other_workspaces),
+    gate("other-lints", "clippy on fuzz/ and tests/real/clients/rust, warnings denied", lint::other_workspaces),
     gate("docs", "rustdoc on the libraries except the generated messages, warnings denied", docs::run),
     gate("all-docs", "rustdoc also on the generated messages and the programs, warnings denied", docs::all),
     gate("upgrade-tests", "the tests of the last release's examples pass after the upgrade steps", upgrade::tests),

@@ -9,7 +9,7 @@ use crate::workspace::{Workspace, capture, succeed};
 use crate::{grpc, program};
 
 /// A cargo workspace that the gates for each change do not compile.
-pub(crate) const JUNCTION: &str = "tests/clients/junction";
+pub(crate) const JUNCTION: &str = "tests/real/clients/junction";
 
 /// The workspace of the example with `tonic-xds`, which the gates for each change do not compile either.
 pub(crate) const TONIC_CANARY: &str = "examples/tonic_canary";
@@ -61,19 +61,19 @@ fn java(workspace: &Workspace) -> Result<PathBuf> {
         fs::remove_dir_all(&out)?;
     }
     let mut maven = workspace.command("mvn");
-    maven.args(["--quiet", "--batch-mode", "--file=tests/clients/java"]);
+    maven.args(["--quiet", "--batch-mode", "--file=tests/real/clients/java"]);
     maven.arg(format!("-DoutputDirectory={}", out.display()));
     succeed(maven.arg("dependency:copy-dependencies"))?;
     let mut javac = workspace.command("javac");
     javac.arg("-cp").arg(out.join("*")).arg("-d").arg(&out);
-    capture(javac.arg("tests/clients/java/Client.java"))?;
+    capture(javac.arg("tests/real/clients/java/Client.java"))?;
     Ok(out)
 }
 
 /// Returns a copy of the script, next to its packages.
 fn node(workspace: &Workspace) -> Result<PathBuf> {
     let (source, out) = (
-        workspace.path("tests/clients/node"),
+        workspace.path("tests/real/clients/node"),
         workspace.path("target/clients/node"),
     );
     fs::create_dir_all(&out)?;
@@ -92,10 +92,10 @@ fn junction_client(workspace: &Workspace) -> Result<PathBuf> {
     rust(workspace, "junction", "portolan-junction-client")
 }
 
-/// Builds the workspace in a directory of `tests/clients`, and returns its program.
+/// Builds the workspace in a directory of `tests/real/clients`, and returns its program.
 fn rust(workspace: &Workspace, directory: &str, program: &str) -> Result<PathBuf> {
     let out = workspace.path("target/clients").join(directory);
-    let manifest = format!("--manifest-path=tests/clients/{directory}/Cargo.toml");
+    let manifest = format!("--manifest-path=tests/real/clients/{directory}/Cargo.toml");
     let mut cargo = workspace.cargo(["build", "--locked", &manifest, "--target-dir"]);
     capture(cargo.arg(&out))?;
     Ok(out.join("debug").join(program))

@@ -21,7 +21,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
 /// Gate: the schema of `portolan-files` has each field that the descriptors in Envoy's binary have.
 pub(crate) fn fields(workspace: &Workspace) -> Result<String> {
     let mut command = workspace.command(&mistakes::python(workspace)?.to_string_lossy());
-    command.args(["-B", "tests/fields/compare.py"]);
+    command.args(["-B", "tests/real/fields/compare.py"]);
     command.arg("--envoy").arg(interop::envoy(workspace)?);
     command.args([
         "crates/portolan-types/src/generated/descriptors.bin",

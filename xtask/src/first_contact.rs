@@ -13,7 +13,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     check_copy_of_services(workspace)?;
     let mut script = workspace.command("bash");
     script
-        .arg("tests/first_contact.sh")
+        .arg("tests/packaging/first_contact.sh")
         .env(
             "PORTOLAN",
             program::binary(workspace, "portolan", Profile::Test)?,
@@ -54,7 +54,7 @@ pub(crate) fn install(workspace: &Workspace) -> Result<String> {
 
 fn first_chapter(workspace: &Workspace, origin: &str, place: &OsStr) -> Result<()> {
     let mut script = workspace.command("bash");
-    script.args(["tests/first_chapter.sh", origin]).arg(place);
+    script.args(["tests/packaging/first_chapter.sh", origin]).arg(place);
     // The four builds share their dependencies. Debug information and incremental data would only cost time.
     script
         .env("CARGO_TARGET_DIR", workspace.path("target/install"))

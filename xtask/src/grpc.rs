@@ -28,9 +28,9 @@ pub(crate) fn go(workspace: &Workspace) -> Result<String> {
 /// Gate: both implementations get a wrong and a right form for each rule of the checks about gRPC.
 pub(crate) fn rules(workspace: &Workspace) -> Result<String> {
     let python = grpcio(workspace, "grpcio", "requirements.txt")?;
-    let probe = go::build(workspace, "tests/clients/go/probe", "grpc-probe");
+    let probe = go::build(workspace, "tests/real/clients/go/probe", "grpc-probe");
     let mut command = workspace.command(&python.to_string_lossy());
-    command.args(["-B", "tests/grpc_rules/compare.py"]);
+    command.args(["-B", "tests/real/grpc_rules/compare.py"]);
     command.arg("--go").arg(probe.context("no grpc-go")?);
     command
         .arg("--portolan")
@@ -42,7 +42,7 @@ pub(crate) fn rules(workspace: &Workspace) -> Result<String> {
 }
 
 fn go_client(workspace: &Workspace) -> Result<PathBuf> {
-    go::build(workspace, "tests/clients/go", "grpc-client").context("no grpc-go")
+    go::build(workspace, "tests/real/clients/go", "grpc-client").context("no grpc-go")
 }
 
 /// Runs both clients with additional arguments for the program `grpc`. Without Go or its modules, only the Python client
@@ -68,9 +68,9 @@ pub(crate) fn run_with(workspace: &Workspace, arguments: &[&str]) -> Result<()> 
     succeed(&mut program)
 }
 
-/// Returns a Python with the version of `grpcio` that a file of `tests/clients/python` requires.
+/// Returns a Python with the version of `grpcio` that a file of `tests/real/clients/python` requires.
 pub(crate) fn grpcio(workspace: &Workspace, environment: &str, file: &str) -> Result<PathBuf> {
-    let file = format!("tests/clients/python/{file}");
+    let file = format!("tests/real/clients/python/{file}");
     let check = format!("import grpc; assert f'grpcio=={{grpc.__version__}}\\n' in open('{file}')");
     python::with_packages(workspace, environment, &["-r", &file], &check).context("no grpcio")
 }

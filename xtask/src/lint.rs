@@ -7,7 +7,7 @@ use crate::workspace::{Workspace, succeed};
 use crate::{adapters, tools};
 
 /// The directories of the cargo workspaces that only nightly gates use. They share few dependencies with the main one.
-pub(crate) const OTHER_WORKSPACES: [&str; 2] = ["fuzz", "tests/clients/rust"];
+pub(crate) const OTHER_WORKSPACES: [&str; 2] = ["fuzz", "tests/real/clients/rust"];
 
 /// Unlike `--all-targets`, these do not compile a library or binary with `test = false` a second time.
 pub(crate) const TARGETS: [&str; 4] = ["--lib", "--bins", "--tests", "--examples"];

@@ -12,7 +12,7 @@ use crate::{interop, python};
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let python = python(workspace)?;
     let mut command = workspace.command(&python.to_string_lossy());
-    command.args(["-B", "tests/mistakes/compare.py"]);
+    command.args(["-B", "tests/real/mistakes/compare.py"]);
     command
         .arg("--portolan")
         .arg(program::binary(workspace, "portolan", Profile::Test)?);

@@ -7,7 +7,7 @@ use crate::interop;
 use crate::workspace::{Workspace, succeed};
 
 /// The workspace with a second version of tonic, which the gates for each change do not compile.
-pub(crate) const OTHER_TONIC: &str = "tests/other_tonic";
+pub(crate) const OTHER_TONIC: &str = "tests/packaging/other_tonic";
 
 /// Gate: a program builds with the newest rusqlite, sqlx and exporter of metrics, and with older ones. It fails when a dependency
 /// has a release that we do not support yet.
@@ -15,7 +15,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let mut script = workspace.command("bash");
     // The gate `install` builds the same dependencies there.
     script
-        .arg("tests/other_dependencies.sh")
+        .arg("tests/packaging/other_dependencies.sh")
         .env("CARGO_TARGET_DIR", workspace.path("target/install"))
         .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .env("CARGO_INCREMENTAL", "0");

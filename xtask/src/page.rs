@@ -18,10 +18,10 @@ const BROWSERS: &[&str] = &[
     "google-chrome",
 ];
 
-/// Succeeds if the version in `tests/page/requirements.txt` is installed.
+/// Succeeds if the version in `tests/real/page/requirements.txt` is installed.
 const CHECK: &str = "
 import importlib.metadata, pathlib
-pinned = pathlib.Path('tests/page/requirements.txt').read_text()
+pinned = pathlib.Path('tests/real/page/requirements.txt').read_text()
 assert f'playwright=={importlib.metadata.version(\"playwright\")}\\n' in pinned
 ";
 
@@ -29,7 +29,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     tools::require(workspace, "protoc")?;
     tools::require(workspace, "etcd")?;
     let (mut tests, browser) = python(workspace, Profile::Test)?;
-    tests.args(["-m", "unittest", "discover", "tests/page"]);
+    tests.args(["-m", "unittest", "discover", "tests/real/page"]);
     succeed(tests.env("PORTOLAN_BIN", program::cli_with_etcd(workspace)?))?;
     Ok(browser.display().to_string())
 }
@@ -37,13 +37,13 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
 /// Prints the times of the page with 10,000 nodes.
 pub(crate) fn measure(workspace: &Workspace) -> Result<()> {
     let (mut script, _) = python(workspace, Profile::Release)?;
-    succeed(script.arg("tests/page/measure.py"))
+    succeed(script.arg("tests/real/page/measure.py"))
 }
 
 /// An interpreter that finds Playwright, the browser and `fleet-server`. Also returns the path of the browser.
 fn python(workspace: &Workspace, profile: Profile) -> Result<(Command, PathBuf)> {
     let browser = browser(workspace).context("no Chromium; CHROMIUM_BIN can name a binary")?;
-    let requirements = ["-r", "tests/page/requirements.txt"];
+    let requirements = ["-r", "tests/real/page/requirements.txt"];
     let python = python::with_packages(workspace, "playwright", &requirements, CHECK)
         .context("no Playwright")?;
     let fleet = program::binary(workspace, "fleet-server", profile)?;

@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn tests_need_no_types() {
-        let files = ["tests/page/a.py", "xtask/test_b.py", "xtask/latest.py"];
+        let files = ["tests/real/page/a.py", "xtask/test_b.py", "xtask/latest.py"];
         assert_eq!(sources(&files), ["xtask/latest.py"]);
     }
 

@@ -84,7 +84,7 @@ fn compiled_twice(quickstart: &[Unit], tests: &[Unit]) -> BTreeSet<String> {
                 ));
             } else {
                 findings.insert(format!(
-                    "{package}: enable {missing:?} in tests/features/Cargo.toml"
+                    "{package}: enable {missing:?} in tests/support/features/Cargo.toml"
                 ));
             }
         }

@@ -13,12 +13,12 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let programs = workspace.path("target/go");
     let mut go = workspace.command("go");
     capture(go.args(["install", GRPCURL]).env("GOBIN", &programs))?;
-    let requirements = ["-r", "tests/status/requirements.txt"];
+    let requirements = ["-r", "tests/real/status/requirements.txt"];
     let python = python::with_packages(workspace, "status", &requirements, "import grpc_csds")?;
     let mut tests = workspace.command(&python.to_string_lossy());
     tests
-        .args(["-B", "tests/status/test_status.py", "--verbose"])
-        .env("PYTHONPATH", workspace.path("tests/page"))
+        .args(["-B", "tests/real/status/test_status.py", "--verbose"])
+        .env("PYTHONPATH", workspace.path("tests/real/page"))
         .env("FLEET", binary(workspace, "fleet-server", Profile::Test)?)
         .env("PORTOLAN", binary(workspace, "portolan", Profile::Test)?)
         .env("ENVOY_BIN", interop::envoy(workspace)?)

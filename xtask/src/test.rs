@@ -15,7 +15,7 @@ use crate::workspace::Workspace;
 /// The complete output of the last run of the whole workspace, with a line for each test.
 const RESULTS: &str = "target/test-results.txt";
 
-/// Selects each conformance case, each element of the other long lists, and the whole record of behaviour. See `tests/cases`.
+/// Selects each conformance case, each element of the other long lists, and the whole record of behaviour. See `tests/support/cases`.
 const FIXED_CASES: &str = "PORTOLAN_FIXED_CASES";
 
 /// Also selects all cases of the slow random tests.

@@ -12,7 +12,7 @@ const LOCK_FILES: [&str; 5] = [
     "adapters/Cargo.lock",
     "examples/tonic_canary/Cargo.lock",
     "fuzz/Cargo.lock",
-    "tests/other_tonic/Cargo.lock",
+    "tests/packaging/other_tonic/Cargo.lock",
 ];
 
 /// The version of a package that belongs to neither workspace.

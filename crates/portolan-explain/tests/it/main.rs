@@ -1,4 +1,4 @@
-//! The results that need no Envoy. `tests/src/bin/explain` compares the rules with a real one.
+//! The results that need no Envoy. `tests/real/src/bin/explain` compares the rules with a real one.
 
 #![expect(
     clippy::unwrap_used,

@@ -94,7 +94,7 @@ fn print_commands(
             .with_certificate_provider(PROVIDER, chain, key, &ca);
         let path = write(format!("{id}.json"), bootstrap.to_json()?.as_bytes())?;
         println!(
-            "  XDS_CREDENTIALS=1 GRPC_XDS_BOOTSTRAP={path} python3 tests/clients/python/client.py {arguments}"
+            "  XDS_CREDENTIALS=1 GRPC_XDS_BOOTSTRAP={path} python3 tests/real/clients/python/client.py {arguments}"
         );
         Ok::<_, Box<dyn Error>>(())
     };

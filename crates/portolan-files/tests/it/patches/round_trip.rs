@@ -198,7 +198,7 @@ fn a_patch_rebuilds_the_resources_of_the_fixtures() {
         "deploy/compose/envoy.yaml",
         "deploy/compose/resources/listener.yaml",
         "deploy/compose/resources/routes.yaml",
-        "tests/mistakes/gateway.yaml",
+        "tests/real/mistakes/gateway.yaml",
     ] {
         let text = fs::read_to_string(root.join(name)).unwrap();
         let text = text.replace("EXT.", "type.googleapis.com/envoy.extensions.");

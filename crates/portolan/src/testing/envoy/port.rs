@@ -1,4 +1,4 @@
-//! Reserves ports for another process. `tests/harness` includes this file, so it must not use the rest of the crate.
+//! Reserves ports for another process. `tests/support/harness` includes this file, so it must not use the rest of the crate.
 
 use std::collections::VecDeque;
 use std::io;

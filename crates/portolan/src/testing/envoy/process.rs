@@ -1,4 +1,4 @@
-//! An Envoy process and its files. `tests/harness` includes this file, so it may use only `port.rs` from this crate.
+//! An Envoy process and its files. `tests/support/harness` includes this file, so it may use only `port.rs` from this crate.
 
 use std::fs::{self, File};
 use std::io;

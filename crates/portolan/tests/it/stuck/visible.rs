@@ -1,5 +1,5 @@
 //! Each cause appears in the JSON of the fleet and in the metrics within two seconds, and ends with its repair. The page
-//! builds its headline from the titles in this JSON; `tests/page` reads it in a browser.
+//! builds its headline from the titles in this JSON; `tests/real/page` reads it in a browser.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
