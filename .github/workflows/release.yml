@@ -27,7 +27,7 @@ jobs:
       - uses: ./.github/actions/toolchain
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
-      - run: cargo xtask package
+      - run: cargo xtask install
 
   command:
     strategy:

@@ -3,9 +3,9 @@
 use crate::tier::{Gate, Lane, gate};
 use crate::{
     adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
-    first_contact, fmt, growth, grpc, interop, layers, links, lint, minimal, mistakes, msrv,
-    package, page, program, quick, scripts, settings, sizes, spelling, status, test, test_envoy,
-    traffic, upgrade, validate_diff, version, words, workflows,
+    first_contact, fmt, growth, grpc, install, interop, layers, lint, minimal, msrv, page, program,
+    quick, scripts, settings, sizes, spelling, status, test, test_envoy, traffic, upgrade,
+    validate_diff, verdicts, version, words, workflows,
 };
 
 /// The gates for each change. No lane needs another one, so the workflow `ci.yml` has a job for each.
@@ -24,8 +24,7 @@ const STATIC: &[Gate] = &[
     gate("words", "no machine paths, no registry hosts", words::run),
     gate("version", "the manifests have the newest version of the changelog", version::run),
     gate("spelling", "typos finds no misspelled word", spelling::run),
-    gate("links", "relative links in Markdown lead to a file and a heading", links::run),
-    gate("book", "mdBook builds the manual, and its links work", book::run),
+    gate("book", "relative links in Markdown work, and mdBook builds the manual", book::run),
     gate("settings", "the reference of the settings follows the rustdoc", settings::check),
     gate("dependencies", "permissive licences, one version of each crate, and few of them", dependencies::run),
     gate("workflows", "actionlint on the workflow files", workflows::run),
@@ -68,7 +67,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("page", "the fleet page works in a browser", page::run),
     gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),
     gate("schema", "schema validation agrees with the reference implementation", validate_diff::gate),
-    gate("mistakes", "the checks find the everyday mistakes that Envoy rejects, and pass what it accepts", mistakes::run),
+    gate("verdicts", "the checks and Envoy reject the same configurations, written and generated", verdicts::run),
     gate("fields", "files can use each field of the tested Envoy", codegen::fields),
     gate("explain", "explanations agree with Envoy for 100,000 random requests", interop::explain),
     gate("old-envoy", "the oldest tested Envoy obeys", interop::old),
@@ -81,12 +80,10 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("postgres", "a gateway on PostgreSQL reports each edit, and loses no request in crashes", adapters::postgres),
     gate("all-cases", "the tests of the whole workspace with all random cases", test::all_cases),
     gate("other-lints", "clippy on fuzz/ and tests/real/clients/rust, warnings denied", lint::other_workspaces),
-    gate("docs", "rustdoc on the libraries except the generated messages, warnings denied", docs::run),
-    gate("all-docs", "rustdoc also on the generated messages and the programs, warnings denied", docs::all),
+    gate("docs", "rustdoc on all libraries and programs, warnings denied", docs::run),
     gate("upgrade-tests", "the tests of the last release's examples pass after the upgrade steps", upgrade::tests),
     gate("features", "each feature of each library compiles alone", features::run),
-    gate("package", "each library builds from its package", package::run),
-    gate("install", "the first chapter and `cargo install` work from the last commit and from the packages", first_contact::install),
+    gate("install", "each package builds, and the first chapter and `cargo install` work from them and from the last commit", install::run),
     gate("other-versions", "programs build beside other versions of rusqlite, and export metrics with each exporter", crate::other_dependencies::run),
     gate("other-tonic", "ADS works on a server of an incompatible tonic, with a real Envoy", crate::other_dependencies::tonic),
     gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::workspace::{Workspace, succeed};
-use crate::{interop, mistakes};
+use crate::{interop, verdicts};
 
 const RUN: [&str; 5] = ["run", "--quiet", "--package", "xtask-codegen", "--"];
 
@@ -20,7 +20,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
 
 /// Gate: the schema of `portolan-files` has each field that the descriptors in Envoy's binary have.
 pub(crate) fn fields(workspace: &Workspace) -> Result<String> {
-    let mut command = workspace.command(&mistakes::python(workspace)?.to_string_lossy());
+    let mut command = workspace.command(&verdicts::python(workspace)?.to_string_lossy());
     command.args(["-B", "tests/real/fields/compare.py"]);
     command.arg("--envoy").arg(interop::envoy(workspace)?);
     command.args([

@@ -1,4 +1,4 @@
-//! Gates: the documentation builds without warnings, such as broken links.
+//! Gate: the documentation builds without warnings, such as broken links.
 
 use std::process::Command;
 
@@ -11,26 +11,15 @@ use crate::workspace::{Workspace, succeed};
 /// The directories of the cargo workspaces with published libraries.
 pub(crate) const PUBLISHED: [&str; 2] = [".", "adapters"];
 
-/// Leaves out the programs and the generated messages, which are most of the work of rustdoc.
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     for directory in PUBLISHED {
-        deny_warnings(&mut without_messages(workspace, directory)?)?;
+        let mut doc = command(workspace, directory)?;
+        succeed(doc.arg("--bins").env("RUSTDOCFLAGS", "-D warnings"))?;
     }
     Ok(String::new())
 }
 
-pub(crate) fn all(workspace: &Workspace) -> Result<String> {
-    for directory in PUBLISHED {
-        deny_warnings(command(workspace, directory)?.arg("--bins"))?;
-    }
-    Ok(String::new())
-}
-
-fn deny_warnings(doc: &mut Command) -> Result<()> {
-    succeed(doc.env("RUSTDOCFLAGS", "-D warnings"))
-}
-
-/// Like [`command`], without the generated messages.
+/// Like [`command`], without the generated messages, which are most of the work of rustdoc.
 pub(crate) fn without_messages(workspace: &Workspace, directory: &str) -> Result<Command> {
     let mut doc = command(workspace, directory)?;
     if directory == "." {

@@ -1,9 +1,9 @@
 //! Gate: each feature of each library compiles without the others. Also runs the tests that need a feature.
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::adapters;
-use crate::metadata::{Metadata, Package};
+use crate::metadata::Metadata;
 use crate::workspace::{Workspace, succeed};
 
 /// Tests that the features of the whole workspace would exclude or weaken, as arguments of `cargo test`.
@@ -16,7 +16,8 @@ const TESTS: [&str; 3] = [
 ];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
-    let count = check_each(workspace, ".")? + check_adapters(workspace)?;
+    check_each(workspace, ".")?;
+    check_adapters(workspace)?;
     for arguments in TESTS {
         succeed(
             workspace
@@ -24,74 +25,25 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
                 .args(arguments.split(' ')),
         )?;
     }
-    Ok(format!("{count} combinations"))
+    Ok(String::new())
 }
 
-/// Returns the number of combinations.
-fn check_each(workspace: &Workspace, directory: &str) -> Result<usize> {
+/// Checks each library of a workspace with none of its features, and with each alone.
+fn check_each(workspace: &Workspace, directory: &str) -> Result<()> {
     let metadata = Metadata::load_in(workspace, directory)?;
-    let mut count = 0;
-    for (package, feature) in combinations(&metadata.packages) {
-        let mut check = workspace.cargo(["check", "--quiet", "--no-default-features"]);
-        check.args(["--package", package, "--features", &feature]);
-        succeed(check.current_dir(workspace.path(directory)))
-            .with_context(|| format!("{package}/{feature}"))?;
-        count += 1;
+    let mut hack = workspace.cargo(["hack", "check", "--quiet", "--each-feature"]);
+    hack.arg("--exclude-all-features");
+    for package in &metadata.packages {
+        if package.is_library || package.directory.starts_with("crates/") {
+            hack.args(["--package", &package.name]);
+        }
     }
-    Ok(count)
+    succeed(hack.current_dir(workspace.path(directory)))
 }
 
 /// The other gates use the oldest version of the Kubernetes API, and the types of its fields differ between versions.
-fn check_adapters(workspace: &Workspace) -> Result<usize> {
+fn check_adapters(workspace: &Workspace) -> Result<()> {
     let latest = "check --quiet --package portolan-kubernetes --features k8s-openapi/latest";
     succeed(&mut adapters::cargo(workspace, latest))?;
-    Ok(check_each(workspace, adapters::DIRECTORY)? + 1)
-}
-
-/// Each library that has features with none of them, and with each alone. The features that it only forwards are one
-/// combination, because the dependency is checked with each of them.
-fn combinations(packages: &[Package]) -> impl Iterator<Item = (&str, String)> {
-    packages
-        .iter()
-        .filter(|package| package.is_library || package.directory.starts_with("crates/"))
-        .filter(|package| !package.features.is_empty())
-        .flat_map(|package| {
-            let features = package
-                .features
-                .iter()
-                .filter(|feature| *feature != "default")
-                .cloned();
-            let (forwarded, own): (Vec<_>, Vec<_>) =
-                features.partition(|feature| package.forwarded.contains(feature));
-            std::iter::once(String::new())
-                .chain(own)
-                .chain((!forwarded.is_empty()).then(|| forwarded.join(",")))
-                .map(|feature| (package.name.as_str(), feature))
-        })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn libraries_with_features_are_checked_with_none_and_each() {
-        let package = |name: &str, directory: &str, features: &[&str]| Package {
-            name: name.to_owned(),
-            directory: directory.to_owned(),
-            features: features.iter().map(|&feature| feature.to_owned()).collect(),
-            forwarded: ["f", "g"].map(str::to_owned).into(),
-            ..Package::default()
-        };
-        let packages = [
-            package("a", "crates/a", &["default", "f", "g", "x", "y"]),
-            package("b", "crates/b", &[]),
-            package("t", "tests", &["x"]),
-        ];
-        assert_eq!(
-            combinations(&packages).collect::<Vec<_>>(),
-            [("a", ""), ("a", "x"), ("a", "y"), ("a", "f,g")]
-                .map(|(name, features)| (name, features.to_owned()))
-        );
-    }
+    check_each(workspace, adapters::DIRECTORY)
 }

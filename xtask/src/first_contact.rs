@@ -1,13 +1,13 @@
-//! Gates: the command, the program of README.md and the first chapter of the guide serve a request through a real Envoy.
+//! Gate: the command, the program of README.md and the first chapter of the guide serve a request through a real Envoy.
 
 use std::ffi::OsStr;
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::interop;
 use crate::program::{self, Profile};
 use crate::workspace::{Workspace, succeed};
-use crate::{interop, package};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     check_copy_of_services(workspace)?;
@@ -40,21 +40,12 @@ fn check_copy_of_services(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Builds the chapter's program and the command as a user does. The program gets the newest dependencies.
-pub(crate) fn install(workspace: &Workspace) -> Result<String> {
-    let url = format!("file://{}", workspace.path("").display());
-    first_chapter(workspace, "git", url.as_ref())?;
-    first_chapter(
-        workspace,
-        "packages",
-        package::unpacked(workspace)?.as_ref(),
-    )?;
-    Ok(String::new())
-}
-
-fn first_chapter(workspace: &Workspace, origin: &str, place: &OsStr) -> Result<()> {
+/// Follows the first chapter with Portolan from `origin`, which `first_chapter.sh` describes.
+pub(crate) fn first_chapter(workspace: &Workspace, origin: &str, place: &OsStr) -> Result<()> {
     let mut script = workspace.command("bash");
-    script.args(["tests/packaging/first_chapter.sh", origin]).arg(place);
+    script
+        .args(["tests/packaging/first_chapter.sh", origin])
+        .arg(place);
     // The four builds share their dependencies. Debug information and incremental data would only cost time.
     script
         .env("CARGO_TARGET_DIR", workspace.path("target/install"))

@@ -1,4 +1,4 @@
-//! Gate: Envoy works with this control plane, and accepts the configurations in which the checks find no error, and those
+//! Gate: Envoy works with this control plane, and accepts the configurations of the builders and
 //! of an example. The access rules of the builders hold, and each printed bootstrap connects. Files are read as Envoy
 //! reads them, and Envoy follows those that we write. An incident ends with the commands alone.
 //!
@@ -28,7 +28,7 @@ type Call = (&'static str, &'static [&'static str]);
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let calls: &[Call] = &[
         ("interop", &[]),
-        ("verdicts", &[]),
+        ("verdicts", &["--only", "built: "]),
         ("files", &[]),
         ("edge_gateway", &[]),
         ("mesh", &[]),

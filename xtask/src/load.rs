@@ -6,13 +6,17 @@ use crate::program::{self, Profile, Program};
 use crate::workspace::{Workspace, succeed};
 use crate::{go, grpc, interop};
 
-/// Runs a program of `benches/load`. Without Go or its modules, its table does not include go-control-plane. With
-/// `--release` as the first argument, the build has no link-time optimization.
-pub(crate) fn run(workspace: &Workspace, program: &str, arguments: &[&str]) -> Result<()> {
-    run_beside(workspace, program, "load", arguments)
+/// Runs a benchmark of the cache and the server. Without Go or its modules, its table does not include go-control-plane.
+/// With `--release` as the first option, the build has no link-time optimization.
+pub(crate) fn compare(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    match arguments {
+        ["storm", options @ ..] => run_beside(workspace, "storm", "load", options),
+        ["scale", options @ ..] => scale(workspace, options),
+        options => run_beside(workspace, "compare", "load", options),
+    }
 }
 
-/// Like [`run`] for the program `sidecars`, with a real Envoy.
+/// Like [`compare`] for the program `sidecars`, with a real Envoy.
 pub(crate) fn sidecars(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     let envoy = format!("--envoy={}", interop::envoy(workspace)?.display());
     let arguments = [arguments, &[envoy.as_str()]].concat();
@@ -41,7 +45,7 @@ fn run_beside(workspace: &Workspace, program: &str, peer: &str, arguments: &[&st
 }
 
 /// Runs the program `scale-benchmark` with a real Envoy and a real gRPC client.
-pub(crate) fn scale(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+fn scale(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
     let python = grpc::grpcio(workspace, "grpcio", "requirements.txt")?;
     let program = program::binary(workspace, "scale-benchmark", Profile::Release)?;
     let mut scale = workspace.command(&program.to_string_lossy());

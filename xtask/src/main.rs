@@ -19,17 +19,15 @@ mod go;
 mod growth;
 mod grpc;
 mod import_cycles;
+mod install;
 mod interop;
 mod layers;
-mod links;
 mod lint;
 mod load;
 mod metadata;
 mod minimal;
-mod mistakes;
 mod msrv;
 mod other_dependencies;
-mod package;
 mod page;
 mod program;
 mod publish;
@@ -49,6 +47,7 @@ mod traffic;
 mod unbuilt_tests;
 mod upgrade;
 mod validate_diff;
+mod verdicts;
 mod version;
 mod words;
 mod workflows;
@@ -103,10 +102,9 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["day", rest @ ..] if !rest.is_empty() => day::run_with(&workspace, rest),
         ["grpc", rest @ ..] if !rest.is_empty() => grpc::run_with(&workspace, rest),
         ["traffic", "--steering"] => traffic::steering(&workspace).map(drop),
-        [program @ ("compare" | "storm"), rest @ ..] => load::run(&workspace, program, rest),
+        ["compare", rest @ ..] => load::compare(&workspace, rest),
         ["plain", rest @ ..] => load::plain(&workspace, rest),
         ["sidecars", rest @ ..] => load::sidecars(&workspace, rest),
-        ["scale", rest @ ..] => load::scale(&workspace, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
         _ => match (
@@ -170,7 +168,7 @@ const CHORES: &[(&str, &str)] = &[
         "compare a plain translator with a straightforward Go program; --help lists the options",
     ),
     (
-        "scale",
+        "compare scale",
         "find the rate of changes that 50,000 streams with 10 of 100,000 assignments can follow",
     ),
     (
@@ -178,7 +176,7 @@ const CHORES: &[(&str, &str)] = &[
         "measure a mesh, or with --gateway a gateway, with each feature of a production server; --help lists the options",
     ),
     (
-        "storm",
+        "compare storm",
         "measure 5,000 clients that connect at once, also with go-control-plane if Go is available",
     ),
     (

@@ -31,8 +31,6 @@ pub(crate) struct Package {
     /// Whether users can depend on it: it is published, and has a library.
     pub(crate) is_library: bool,
     pub(crate) features: Vec<String>,
-    /// The features that enable one feature of a required dependency, and nothing else.
-    pub(crate) forwarded: BTreeSet<String>,
     /// The features that only enable a feature of [`TYPES`].
     pub(crate) messages: BTreeSet<String>,
     /// Declared dependencies that a user of the library compiles, with any feature.
@@ -152,21 +150,12 @@ impl Package {
                 package.untested_roots.push(path);
             }
         }
-        let is_required = |name: &str| {
-            let mut dependencies = json["dependencies"].as_array().into_iter().flatten();
-            dependencies.any(|other| {
-                other["name"] == name && other["kind"].is_null() && other["optional"] == false
-            })
-        };
         for (feature, enabled) in json["features"].as_object()? {
             if let [enabled] = &enabled.as_array()?[..]
                 && let Some((dependency, _)) = enabled.as_str()?.split_once('/')
-                && is_required(dependency)
+                && dependency == TYPES
             {
-                package.forwarded.insert(feature.clone());
-                package
-                    .messages
-                    .extend((dependency == TYPES).then(|| feature.clone()));
+                package.messages.insert(feature.clone());
             }
         }
         Some(package)
@@ -210,6 +199,5 @@ mod tests {
         assert_eq!(package.dependencies, BTreeSet::from(["b".to_owned()]));
         assert_eq!(package.dev_dependencies, BTreeSet::from(["c".to_owned()]));
         assert_eq!(package.features, ["f", "g"]);
-        assert_eq!(package.forwarded, BTreeSet::from(["g".to_owned()]));
     }
 }

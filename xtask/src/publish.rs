@@ -45,7 +45,7 @@ pub(crate) fn run(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
             if published.iter().any(|name| name == adapters::COMMAND) {
                 return Ok(Attempt::Complete);
             }
-            // The gate `package` builds the packages, once and not in each attempt.
+            // The gate `install` builds the packages, once and not in each attempt.
             let mut cargo = workspace.cargo(["publish", "--no-verify"]);
             cargo.args(selection);
             cargo.args(["--color", "never"]).args(arguments);

@@ -33,7 +33,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let unchecked = capture(&mut git).context("the gate needs the history of git")?;
     let files = workspace.files()?;
     let select = |is_script: fn(&str) -> bool| -> Vec<&str> {
-        let is_new = |path: &&str| !unchecked.lines().any(|line| line == *path);
+        let is_new = |path: &&str| !is_listed(path, &unchecked);
         let paths = files.iter().map(String::as_str);
         paths
             .filter(|path| is_script(path))
@@ -141,13 +141,15 @@ fn check_javascript(workspace: &Workspace, files: &[&str], unchecked: &str) -> R
 
 /// The errors of `tsc`, without those in unchecked files that a new file imports.
 fn type_errors<'a>(printed: &'a str, unchecked: &str) -> Vec<&'a str> {
-    let is_unchecked = |line: &str| {
-        unchecked
-            .lines()
-            .any(|path| line.split('(').next() == Some(path))
-    };
+    let is_unchecked = |line: &str| is_listed(line.split('(').next().unwrap_or(line), unchecked);
     let errors = printed.lines().filter(|line| line.contains("error TS"));
     errors.filter(|line| !is_unchecked(line)).collect()
+}
+
+/// Whether a line of `listing` names this file. Only its name and its folder's count, because folders have moved.
+fn is_listed(path: &str, listing: &str) -> bool {
+    let mut listed = listing.lines();
+    listed.any(|old| old.rsplit('/').take(2).eq(path.rsplit('/').take(2)))
 }
 
 /// The files that are not tests.
@@ -171,6 +173,13 @@ mod tests {
     fn tests_need_no_types() {
         let files = ["tests/real/page/a.py", "xtask/test_b.py", "xtask/latest.py"];
         assert_eq!(sources(&files), ["xtask/latest.py"]);
+    }
+
+    #[test]
+    fn a_file_stays_unchecked_when_its_folder_moves() {
+        let listing = "tests/page/fleet.py\n";
+        assert!(is_listed("tests/real/page/fleet.py", listing));
+        assert!(!is_listed("tests/real/status/fleet.py", listing));
     }
 
     #[test]

@@ -309,7 +309,9 @@ fn serve(
     let shutdown = xds.drain_after(async { drop(stopped.await) });
     let loads = xds.load_reports(Duration::from_secs(1));
     let routes = xds.routes().add_service(loads.service());
-    let routes = routes.into_axum_router().merge(portolan::rest::routes(&xds));
+    let routes = routes
+        .into_axum_router()
+        .merge(portolan::rest::routes(&xds));
     let router = Server::builder().add_routes(routes.into());
     let task = tokio::spawn(router.serve_with_incoming_shutdown(incoming, shutdown));
     Running {

@@ -1,4 +1,4 @@
-//! Checks the links in the built pages. mdBook derives anchors in its own way, so the gate `links` does not cover them.
+//! Checks the links in the built pages. mdBook derives anchors in its own way, so `links.rs` does not cover them.
 
 use anyhow::{Context, Result, ensure};
 

@@ -1,9 +1,10 @@
-//! Gate: mdBook builds the manual into `target/book/html`, and each link within the book works.
+//! Gate: mdBook builds the manual into `target/book/html`, and each link works, in the Markdown files and in the book.
 //!
 //! The pages are written for GitHub, so mdBook gets a prepared copy with the same paths.
 
 mod contents;
 mod html;
+mod links;
 mod page;
 
 use std::path::Path;
@@ -22,6 +23,7 @@ const SETTINGS: &str = "docs/book.toml";
 const ADDRESS: &str = "PORTOLAN_REPOSITORY";
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    let markdown_links = links::check(workspace)?;
     let version = tools::require(workspace, "mdbook")?;
     let book = workspace.path(BOOK);
     if book.exists() {
@@ -66,7 +68,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let built = |path: &str| fs::read(book.join("html").join(path)).ok();
     let links = html::check_links(&pages, built)?;
     Ok(format!(
-        "{} pages and {links} links in {BOOK}/html",
+        "{markdown_links} links in Markdown; {} pages and {links} links in {BOOK}/html",
         pages.len()
     ))
 }

@@ -1,8 +1,8 @@
 //! Finds the highest rate of changes that a fleet of service discovery clients can follow. It needs Linux.
 //!
 //! ```text
-//! cargo xtask scale                      # through the translator
-//! cargo xtask scale --linear             # with the endpoints in a `LinearCache`
+//! cargo xtask compare scale                      # through the translator
+//! cargo xtask compare scale --linear             # with the endpoints in a `LinearCache`
 //! ```
 
 mod clients;

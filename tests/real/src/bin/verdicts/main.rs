@@ -1,7 +1,7 @@
 //! Validates the same configurations with a real Envoy and with our checks, and compares the verdicts.
 //!
 //! ```text
-//! cargo xtask interop
+//! cargo xtask verdicts
 //! ```
 //!
 //! The expected verdicts are in `cases/` and `reports/`. Envoy must accept all configurations from the builders.

@@ -1,4 +1,4 @@
-//! Gate: each relative link in a Markdown file leads to a file, and to a heading or an explicit anchor if it names one.
+//! Checks that each relative link in a Markdown file leads to a file, and to a heading or an explicit anchor if it names one.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,8 @@ use anyhow::{Result, ensure};
 
 use crate::workspace::Workspace;
 
-pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+/// Returns the number of links.
+pub(super) fn check(workspace: &Workspace) -> Result<usize> {
     let (mut count, mut broken) = (0, Vec::new());
     for page in workspace
         .files()?
@@ -21,7 +22,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         }
     }
     ensure!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
-    Ok(format!("{count} links"))
+    Ok(count)
 }
 
 fn targets(text: &str) -> impl Iterator<Item = &str> {

@@ -1,4 +1,4 @@
-//! Gate: each library builds from its package.
+//! Gate: each library builds from its package, and a user can install Portolan from the packages and by its git URL.
 //!
 //! The verification of `cargo package` would unpack the packages in cargo's home directory. Cargo identifies them there only
 //! by name and version, and would use stale ones later. So this gate unpacks and builds them in `target/`.
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 
 use crate::adapters;
+use crate::first_contact::first_chapter;
 use crate::metadata::{Metadata, Package};
 use crate::workspace::{Workspace, succeed};
 
@@ -27,14 +28,13 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     check(workspace, &unpacked.main, target, &features)?;
     let features = [&adapters.all_features(), adapters::OLDEST_KUBERNETES];
     check(workspace, &unpacked.adapters, target, &features)?;
-    Ok(format!("{} packages", unpacked.packages))
-}
 
-/// The directory with the unpacked packages of the main workspace. Those of the adapters are in `../../adapters/packages`.
-pub(crate) fn unpacked(workspace: &Workspace) -> Result<PathBuf> {
-    let main = Metadata::load(workspace)?;
-    let unpacked = unpack_all(workspace, &main, &adapters::metadata(workspace)?)?;
-    Ok(unpacked.main.join("packages"))
+    // These builds get the newest dependencies, as a user's do.
+    let packages = unpacked.main.join("packages");
+    first_chapter(workspace, "packages", packages.as_ref())?;
+    let url = format!("file://{}", workspace.path("").display());
+    first_chapter(workspace, "git", url.as_ref())?;
+    Ok(format!("{} packages", unpacked.packages))
 }
 
 fn unpack_all(workspace: &Workspace, main: &Metadata, adapters: &Metadata) -> Result<Unpacked> {

@@ -1,4 +1,4 @@
-//! Gate: `portolan check` gives Envoy's verdict on everyday mistakes, on each of its rules and on unusual
+//! Gate: the checks give Envoy's verdict on written cases, on generated everyday mistakes and on unusual
 //! variations, and Envoy's size for regular expressions.
 
 use std::path::PathBuf;
@@ -10,13 +10,17 @@ use crate::workspace::{Workspace, succeed};
 use crate::{interop, python};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
+    let envoy = interop::envoy(workspace)?;
+    let mut written_cases = program::command(workspace, "verdicts")?;
+    succeed(written_cases.arg("--envoy").arg(&envoy))?;
+
     let python = python(workspace)?;
     let mut command = workspace.command(&python.to_string_lossy());
     command.args(["-B", "tests/real/mistakes/compare.py"]);
     command
         .arg("--portolan")
         .arg(program::binary(workspace, "portolan", Profile::Test)?);
-    command.arg("--envoy").arg(interop::envoy(workspace)?);
+    command.arg("--envoy").arg(envoy);
     succeed(&mut command)?;
     Ok(String::new())
 }
