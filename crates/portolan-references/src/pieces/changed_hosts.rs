@@ -2,6 +2,7 @@
 //! of the cost of a new service in a mesh.
 
 use std::collections::BTreeMap;
+use std::slice;
 
 use bytes::Bytes;
 use portolan_core::Resource;
@@ -22,7 +23,7 @@ pub(super) struct ChangedHost {
 
 impl ChangedHost {
     /// Whether both versions exist, and have the same domains.
-    pub(super) fn keeps_domains(&self) -> bool {
+    fn keeps_domains(&self) -> bool {
         let (Some(old), Some(new)) = (&self.old, &self.new) else {
             return false;
         };
@@ -33,12 +34,23 @@ impl ChangedHost {
 impl Pieces<'_> {
     /// The changed hosts, including placeholders.
     pub(super) fn changed_hosts(&self) -> Vec<ChangedHost> {
+        self.changed_hosts_in(&self.changed_resources(&ROUTE))
+    }
+
+    /// Whether the hosts of a route configuration, and all discovered hosts, have the same domains in both versions.
+    pub(super) fn keeps_domains(&self, routes: &Piece) -> bool {
+        let changed = self.changed_hosts_in(slice::from_ref(routes));
+        changed.iter().all(ChangedHost::keeps_domains)
+    }
+
+    /// The changed hosts of these route configurations, and all changed discovered hosts.
+    fn changed_hosts_in(&self, route_configurations: &[Piece]) -> Vec<ChangedHost> {
         let bodies =
             |piece: &Piece| [OLD, NEW].map(|side| self.resource(side, piece).map(Resource::body));
         let mut changed = Vec::new();
-        for routes in self.changed_resources(&ROUTE) {
-            let [old, new] = bodies(&routes).map(Option::unwrap_or_default);
-            compare_inline_hosts(&routes, &old, &new, &mut changed);
+        for routes in route_configurations {
+            let [old, new] = bodies(routes).map(Option::unwrap_or_default);
+            compare_inline_hosts(routes, &old, &new, &mut changed);
         }
         for piece in self.changed_resources(&VIRTUAL_HOST) {
             let [old, new] = bodies(&piece);

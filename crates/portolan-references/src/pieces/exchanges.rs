@@ -7,9 +7,8 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::well_known::{LISTENER, ROUTE};
 
-use super::changed_hosts::ChangedHost;
 use super::claims::{
     Bucket, Claim, Claims, DEFAULT_DETAIL, Destination, MovedDestinations, default_claim,
     owners_of_moved_destinations, requests,
@@ -84,12 +83,8 @@ impl Pieces<'_> {
         resource: &Piece,
         age: &dyn Fn(&Piece) -> Age,
     ) -> Option<BTreeMap<Piece, Option<Piece>>> {
-        // This spares a move the cost of reading the domains of all discovered hosts.
-        let has_discovered_hosts = resource.type_url == ROUTE
-            && self.sides[NEW]
-                .set(&VIRTUAL_HOST)
-                .is_some_and(|set| !set.is_empty());
-        if has_discovered_hosts && self.changed_hosts().iter().all(ChangedHost::keeps_domains) {
+        // This spares a move the cost of indexing the domains of all hosts, for each publication during its wait.
+        if resource.type_url == ROUTE && self.keeps_domains(resource) {
             return Some(BTreeMap::new());
         }
         let waits = |piece: &Piece| age(piece) == Age::Old;
