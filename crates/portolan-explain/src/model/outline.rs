@@ -11,6 +11,7 @@ pub(crate) struct Outline {
     pub(crate) literals: Vec<Vec<u8>>,
     /// A short text that probably matches. It ignores assertions.
     pub(crate) example: Option<Vec<u8>>,
+    has_assertions: bool,
 }
 
 impl Outline {
@@ -21,7 +22,13 @@ impl Outline {
         Self {
             literals,
             example: example(expression),
+            has_assertions: !expression.properties().look_set().is_empty(),
         }
+    }
+
+    /// Whether `text` is the example, and no assertion could reject it.
+    pub(super) fn proves_match(&self, text: &[u8]) -> bool {
+        !self.has_assertions && self.example.as_deref() == Some(text)
     }
 }
 

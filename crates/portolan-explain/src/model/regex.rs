@@ -55,6 +55,12 @@ impl Re2 {
     }
 
     pub(crate) fn is_match(&self, text: &[u8], budget: &Budget) -> Option<bool> {
+        // The search for shadowed routes tests most expressions only with their own example.
+        if let Some(outline) = self.outline.get()
+            && outline.proves_match(text)
+        {
+            return Some(true);
+        }
         let machine = self.machine(text.len(), budget)?;
         let input = Input::new(text).anchored(Anchored::Yes);
         Some(machine.is_match(&mut machine.create_cache(), input))
@@ -270,4 +276,27 @@ pub(crate) fn of_template(template: &str) -> String {
         source.push_str(&format!("(?P<{name}>{}){}", globs(inner), globs(rest)));
     }
     source
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::budget::CompiledBytes;
+
+    fn matches_own_example(regex: &Re2) -> Option<bool> {
+        let example = regex.outline().example.as_ref().unwrap();
+        regex.is_match(example, &Budget::new(u64::MAX, &CompiledBytes::default()))
+    }
+
+    #[test]
+    fn an_example_matches_without_an_automaton() {
+        let regex = Re2::whole("/api/v[0-9]+/(a|b)/.*");
+        assert_eq!(matches_own_example(&regex), Some(true));
+        assert!(regex.compiled.get().is_none());
+    }
+
+    #[test]
+    fn an_assertion_can_reject_the_example() {
+        assert_eq!(matches_own_example(&Re2::whole(r"/a\bc")), Some(false));
+    }
 }
