@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use portolan_core::internal::{ReportedVersions, ViewWrapper};
 use portolan_core::{
     Delivery, GroupKey, Name, Publication, ResourceSet, Settlement, Standing, SubscriptionChange,
     TurnEnd, TypeUrl, View,
@@ -30,7 +31,7 @@ impl<K: GroupKey> OnDemandView<K> {
     }
 }
 
-impl<K: GroupKey> View for OnDemandView<K> {
+impl<K: GroupKey> ViewWrapper for OnDemandView<K> {
     fn load(&self) -> Option<Publication> {
         self.snapshots.load()
     }
@@ -66,6 +67,19 @@ impl<K: GroupKey> View for OnDemandView<K> {
         self.store.resolves(type_url)
     }
 
+    /// A subscription can cause the first publication, so the server must not postpone the request.
+    fn awaits_first_publication(&self) -> bool {
+        false
+    }
+
+    fn recognizes_snapshots(&self) -> bool {
+        self.snapshots.recognizes_snapshots()
+    }
+
+    fn request_received(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        self.snapshots.request_received(type_url, versions);
+    }
+
     fn delivered(&mut self, delivery: &Delivery<'_>) {
         self.snapshots.delivered(delivery);
     }
@@ -84,6 +98,14 @@ impl<K: GroupKey> View for OnDemandView<K> {
 
     fn take_skipped(&self) -> Option<Publication> {
         self.snapshots.take_skipped()
+    }
+
+    fn take_handover(&mut self) -> bool {
+        self.snapshots.take_handover()
+    }
+
+    fn hand_over(&mut self, is_settled: bool) {
+        self.snapshots.hand_over(is_settled);
     }
 }
 

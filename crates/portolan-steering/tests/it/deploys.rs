@@ -58,7 +58,7 @@ fn arrive_with_routes(replica: &Replica, name: &str, snapshot: &Snapshot) -> Box
     let waker = Waker::noop().clone();
     let mut view = replica.0.open(&node, &Peer::unknown(), waker).unwrap();
     let version = snapshot.version_info(&ROUTE);
-    view.requested_with(ROUTE.as_str(), ReportedVersions::OfSet(version.as_str()));
+    view.request_received(ROUTE.as_str(), ReportedVersions::OfSet(version.as_str()));
     let names = [Name::from(name)];
     view.subscription_changed(&SubscriptionChange::new(&ROUTE, &names, &[], false));
     view.load().unwrap();

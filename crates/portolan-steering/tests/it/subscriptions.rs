@@ -5,6 +5,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_cache::{LinearCache, MuxCache};
+use portolan_core::internal::ReportedVersions;
 use portolan_core::well_known::{ENDPOINT, ROUTE};
 use portolan_core::{Node, Peer, Snapshot, Source, SubscriptionChange, TurnEnd};
 use portolan_steering::EventKind::{Quarantined, RolloutCompleted, RolloutFailed};
@@ -120,7 +121,8 @@ fn poll(replica: &Replica, node: usize, has: &mut Vec<u8>, ignored: &mut u32) {
         .0
         .open(&node, &Peer::unknown(), Waker::noop().clone())
         .unwrap();
-    view.requested(ROUTE.as_str(), !has.is_empty());
+    let version = if has.is_empty() { "" } else { "unknown" };
+    view.request_received(ROUTE.as_str(), ReportedVersions::OfSet(version));
     view.subscription_changed(&SubscriptionChange::new(&ROUTE, &["a".into()], &[], false));
     let Some(publication) = view.load() else {
         return;

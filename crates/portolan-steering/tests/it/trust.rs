@@ -5,6 +5,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_cache::SnapshotCache;
+use portolan_core::internal::ReportedVersions;
 use portolan_core::node_hash::Constant;
 use portolan_core::well_known::{LISTENER, SECRET};
 use portolan_core::{Node, Peer, Snapshot, SnapshotWriter, Source, View};
@@ -69,7 +70,7 @@ fn connect(replica: &Replica, node: Node) -> Box<dyn View> {
         .0
         .open(&Arc::new(node), &Peer::default(), waker)
         .unwrap();
-    view.requested(LISTENER.as_str(), false);
+    view.request_received(LISTENER.as_str(), ReportedVersions::OfSet(""));
     view
 }
 

@@ -401,7 +401,7 @@ impl<C: Client> Pair<C> {
         let type_url = type_of(&request, &self.setup.scope);
         stream
             .view
-            .requested_with(type_url.as_str(), request.versions());
+            .request_received(type_url.as_str(), request.versions());
         stream.invariants.requested(type_url);
         if let Err(error) = stream.session.handle_request(request) {
             self.transcript.note(&error);

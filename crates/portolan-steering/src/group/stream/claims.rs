@@ -32,7 +32,7 @@ pub(crate) enum Claim {
     Version(String),
     /// Delta: the names and versions, which are not those of a whole set.
     Resources(Vec<(Bytes, Bytes)>),
-    /// A view that wraps ours has not passed the versions on.
+    /// SotW: a version that is too long to keep.
     Unknown,
 }
 
@@ -45,13 +45,13 @@ pub(crate) enum AtClient {
 }
 
 impl Claims {
-    pub(crate) fn add(&mut self, url: TypeUrl, versions: Option<ReportedVersions<'_>>) {
+    pub(crate) fn add(&mut self, url: TypeUrl, versions: ReportedVersions<'_>) {
         let claim = match versions {
-            Some(ReportedVersions::OfSet(version)) if version.len() <= MAX_VERSION => {
+            ReportedVersions::OfSet(version) if version.len() <= MAX_VERSION => {
                 Claim::Version(version.to_owned())
             }
-            Some(ReportedVersions::OfResources(versions)) => Claim::Resources(versions.to_vec()),
-            _ => Claim::Unknown,
+            ReportedVersions::OfSet(_) => Claim::Unknown,
+            ReportedVersions::OfResources(versions) => Claim::Resources(versions.to_vec()),
         };
         self.by_type.insert(url.clone(), claim);
         self.new.push(url);
@@ -204,7 +204,7 @@ mod tests {
                 Bytes::from(routes.version().to_string()),
             )];
             let mut claims = Claims::default();
-            claims.add(ROUTE, Some(ReportedVersions::OfResources(&versions)));
+            claims.add(ROUTE, ReportedVersions::OfResources(&versions));
             let host = |number| Piece::of(routes).with_member(format!("host-{number}"));
             let mut left_out: Vec<_> = (size..2 * size).map(host).collect();
             assert!(!claims.may_include(&ROUTE, &left_out, &sets));

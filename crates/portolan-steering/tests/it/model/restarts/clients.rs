@@ -89,7 +89,7 @@ fn poll(replica: &Replica, acked: &mut Option<Snapshot>) {
     let mut view = view.unwrap();
     let version = acked.as_ref().map(|acked| acked.version_info(&LISTENER));
     let reported = version.as_ref().map_or("", |version| version.as_str());
-    view.requested_with(LISTENER.as_str(), ReportedVersions::OfSet(reported));
+    view.request_received(LISTENER.as_str(), ReportedVersions::OfSet(reported));
     view.subscription_changed(&SubscriptionChange::new(&LISTENER, &[], &[], true));
     let Some(publication) = view.load() else {
         return;
