@@ -6,6 +6,7 @@ mod groups;
 mod lifecycle;
 mod publications;
 mod reader;
+mod selective_waking;
 mod store;
 mod subscribers;
 #[cfg(test)]

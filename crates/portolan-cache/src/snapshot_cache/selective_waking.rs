@@ -1,0 +1,133 @@
+//! The state of a view whose stream is woken only for the publications that affect it.
+//!
+//! Say a stream has settled on publication 4. Publications 5 and 6 change nothing that it subscribes to, but 7 does:
+//!
+//! | event | `phase` afterwards | effect |
+//! |---|---|---|
+//! | a steady turn ends on 4 | `Resting` | the seat becomes narrow, so 5 and 6 do not wake the stream |
+//! | the stream loads 7 | `Working`, with 6 as skipped | |
+//! | the session takes the skipped publication | `Working` | it compares 7 with 6, and not with 4 |
+//! | a steady turn ends on 7 | `Resting` | the seat gets the settlement, if the client has answered |
+//! | the stream settles on 7 | `Resting` | the sinks learn that 5 and 6 did not affect the stream |
+//!
+//! A turn that is not steady ends in `Working`, and makes the seat broad. A transition can depend on any publication.
+
+use std::sync::Arc;
+
+use portolan_core::{Generation, GroupKey, Publication, Settlement, Snapshot, SubscriptionChange};
+
+use super::group::{Group, Place};
+use super::view_subscriptions::Interests;
+
+#[derive(Debug, Default)]
+pub(super) struct SelectiveWaking {
+    phase: Phase,
+    subscriptions: Interests,
+    /// A copy of the kind of the [seat](super::wake_order::Seats), which only this view changes. A resting stream can have a broad
+    /// seat, because the group keeps it broad if a newer publication has arrived during the turn.
+    is_seat_narrow: bool,
+    /// The last settlement that the sinks have.
+    reported: Option<Generation>,
+    /// The last publication after `reported` that did not affect the stream. The sinks get it before the next settlement.
+    unaffected_through: Option<Generation>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The last turn was steady, and the stream has loaded no other publication since.
+    Resting,
+    /// Any other state. `skipped` lasts from the load that ends a rest until the session takes it, or the turn ends.
+    Working { skipped: Option<Arc<Publication>> },
+}
+
+impl SelectiveWaking {
+    pub(super) fn subscription_changed<K: GroupKey>(
+        &mut self,
+        group: &Group<K>,
+        place: &Place,
+        change: &SubscriptionChange<'_>,
+    ) {
+        self.subscriptions.change((group, place), change);
+    }
+
+    /// The stream has loaded another publication than `previous`. Nothing up to `skipped` has affected it.
+    pub(super) fn loaded_another(
+        &mut self,
+        previous: Option<Generation>,
+        skipped: Option<Arc<Publication>>,
+    ) {
+        // Of several loads between two turns, only the first one continues the earlier turn.
+        if !self.is_resting() {
+            return;
+        }
+        // Skipped publications only extend a settlement on the publication that they follow.
+        if previous == self.reported {
+            self.unaffected_through = skipped.as_deref().map(Publication::generation);
+        }
+        self.phase = Phase::Working { skipped };
+    }
+
+    pub(super) fn take_skipped(&mut self) -> Option<Arc<Publication>> {
+        match &mut self.phase {
+            Phase::Resting => None,
+            Phase::Working { skipped } => skipped.take(),
+        }
+    }
+
+    /// A turn has ended without a transition. It has a `settlement` if the client has answered all responses.
+    pub(super) fn steady_turn_ended<K: GroupKey>(
+        &mut self,
+        group: &Group<K>,
+        place: &Place,
+        loaded: &Snapshot,
+        settlement: Option<Settlement>,
+    ) {
+        self.subscriptions.review((group, place), loaded);
+        self.phase = Phase::Resting;
+        // All streams of a group share its lock, so a turn that changes nothing does not take it.
+        if !self.is_seat_narrow {
+            self.is_seat_narrow = group.end_turn(place, true, settlement);
+        } else if let Some(settlement) = settlement {
+            group.settle(place, settlement);
+        }
+    }
+
+    pub(super) fn unsteady_turn_ended<K: GroupKey>(&mut self, group: &Group<K>, place: &Place) {
+        self.phase = Phase::Working { skipped: None };
+        if self.is_seat_narrow {
+            self.is_seat_narrow = group.end_turn(place, false, None);
+        }
+    }
+
+    /// Returns the last publication between the previous settlement and this one that did not affect the stream.
+    pub(super) fn settled<K: GroupKey>(
+        &mut self,
+        group: &Group<K>,
+        place: &Place,
+        settlement: Settlement,
+    ) -> Option<Generation> {
+        // A steady turn has already stored its settlement.
+        if !self.is_resting() {
+            group.settle(place, settlement);
+        }
+        let settled = settlement.generation();
+        self.reported = Some(settled);
+        let through = self.unaffected_through.take()?;
+        (through <= settled).then_some(through)
+    }
+
+    /// Removes the stream from the group's subscribers, which must happen before it leaves its seat.
+    pub(super) fn close<K: GroupKey>(&mut self, group: &Group<K>, place: &Place) {
+        self.subscriptions.clear(group, place);
+    }
+
+    fn is_resting(&self) -> bool {
+        matches!(self.phase, Phase::Resting)
+    }
+}
+
+impl Default for Phase {
+    fn default() -> Self {
+        Self::Working { skipped: None }
+    }
+}
