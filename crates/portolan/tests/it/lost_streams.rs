@@ -157,3 +157,23 @@ async fn a_rollout_waits_for_the_lost_stream_of_a_canary() {
     assert!(status().rollout.is_none());
     assert_eq!(status().served, status().model);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_nacks_and_disconnects_immediately_is_not_done() {
+    let plane = start(Steering::builder()).await;
+    let node = build::node("proxy", "edge");
+    let client = Sotw::open_as(plane.xds().routes(), node, &[CLUSTER]).await;
+    let mut client = client.unwrap();
+    client.accept().await.unwrap();
+    sleep(SECOND).await;
+
+    // The stream has settled on the publication, so only the NACK shows that the node lacks these routes.
+    client.subscribe(&ROUTE, &["routes"]);
+    let routes = client.next().await.unwrap();
+    client.nack(&routes, "invalid regex");
+    drop(client);
+    sleep(SECOND).await;
+
+    let part = plane.publisher().part_status(SITE, "");
+    assert_eq!((part.acked, part.disconnected), (0, 1), "{part}");
+}

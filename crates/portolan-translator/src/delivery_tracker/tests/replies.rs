@@ -367,16 +367,37 @@ fn all_results_are_pending_while_a_stream_rejects_an_unknown_resource() {
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), "pending");
 }
 
-#[test]
-fn without_records_an_ack_ends_a_nack_only_if_another_nack_explains_the_settlement() {
+/// Whether the part with the resource `x` counts a node that has settled, then NACKs clusters and disconnects without a record.
+fn is_missed_after_last_nacks(messages: &[&str], type_url: TypeUrl) -> bool {
     let tracker = settled_with(&[CLUSTER, ROUTE]);
-    nack(&tracker, 5, &ROUTE, "regex");
-    deliver(&tracker, 1, &ROUTE, DeliveryOutcome::Acked);
-    settle(&tracker, 1, 5, true);
-    assert_eq!(reply_to_any_route(&tracker, 5), "NACKed: regex");
-    nack(&tracker, 6, &CLUSTER, "port");
-    settle(&tracker, 1, 6, true);
-    assert_eq!(reply_to_any_route(&tracker, 5), "ACKed");
+    for message in messages {
+        nack(&tracker, 4, &CLUSTER, message);
+    }
+    assert_eq!(reply_to_resource(&tracker, type_url.clone(), 4), "ACKed");
+    close(&tracker, 1);
+    reply_to_resource(&tracker, type_url, 4) == "disconnected"
+}
+
+#[test]
+fn a_node_that_nacks_and_disconnects_lacks_the_results_that_can_be_invalid() {
+    let lists_x = "Error adding/updating cluster(s) x: port";
+    let lists_y = "Error adding/updating cluster(s) y: port";
+    assert!(is_missed_after_last_nacks(&["port"], CLUSTER));
+    assert!(is_missed_after_last_nacks(&[lists_x], CLUSTER));
+    assert!(is_missed_after_last_nacks(&[lists_x, lists_y], CLUSTER));
+    assert!(!is_missed_after_last_nacks(&[lists_y], CLUSTER));
+    assert!(!is_missed_after_last_nacks(&["port"], ROUTE));
+}
+
+#[test]
+fn a_record_decides_which_results_a_disconnected_node_has_nacked() {
+    let tracker = settled_with(&[CLUSTER]);
+    nack(&tracker, 5, &CLUSTER, "port");
+    let mut record = rejecting(CLUSTER, Blame::Invalid, "port");
+    record.rejected[0].name = "y".into();
+    report(&tracker, 5, &record);
+    close(&tracker, 1);
+    assert_ne!(reply_to_resource(&tracker, CLUSTER, 4), "disconnected");
 }
 
 #[test]

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use portolan::core::{
-    Delivery, DeliveryOutcome, DeliverySink, Settlement, TypeUrl, Version, ViewId,
+    Blame, Delivery, DeliveryOutcome, DeliveryRecord, DeliverySink, RejectedResource, Settlement,
+    Snapshot, TurnEnd, TypeUrl, Version, ViewId,
 };
 use portolan::prelude::*;
 use portolan::tracked::{Tables, Tracked};
@@ -39,6 +40,7 @@ impl Fleet {
         fleet
     }
 
+    /// With `is_rejecting`, the node rejects the route configuration `shop` afterwards.
     fn answer(&self, node: u64, url: &TypeUrl, outcome: DeliveryOutcome<'_>, is_rejecting: bool) {
         let (group, view) = ("b".to_owned(), ViewId::new(node));
         let generation = self
@@ -51,6 +53,20 @@ impl Fleet {
         let (id, version) = (Node::new(node.to_string()), Version::from("1"));
         let delivery = Delivery::new(node, &id, url, &version, generation, outcome);
         self.tracker.delivered(&group, view, &delivery);
+        if is_rejecting {
+            let message = Some("too long".into());
+            let shop =
+                RejectedResource::new(well_known::ROUTE, "shop".into(), Blame::Invalid, message);
+            let record = DeliveryRecord {
+                rejected: vec![shop],
+                ..DeliveryRecord::default()
+            };
+            let snapshot = Snapshot::empty();
+            let nacked = [well_known::ROUTE];
+            let mut turn = TurnEnd::new(&snapshot, &snapshot, Some(&nacked));
+            turn.record = Some(&record);
+            self.tracker.answered(&group, view, generation, &turn);
+        }
         (self.tracker).settled(&group, view, Settlement::new(generation, is_rejecting));
     }
 
