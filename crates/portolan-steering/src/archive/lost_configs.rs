@@ -29,11 +29,7 @@ impl Archive {
         lost.extend(self.history.pop().map(|model| model.id));
         // An older configuration must not take the place of the model. So the history only returns after the next model.
         self.earlier = Some((Box::new(self.clone()), max_history));
-        self.history.clear();
-        self.model_changes.0.clear();
-        self.timeline.clear();
-        self.answers.clear();
-        self.updates.0.clear();
+        self.clear_history();
         lost
     }
 
