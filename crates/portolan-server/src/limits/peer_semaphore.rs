@@ -11,6 +11,7 @@ pub(crate) struct PeerSemaphore(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
+    /// Zero while any task waits.
     free: usize,
     /// The permits beyond the usual number. This many returned permits pass to no task, so `free` is zero until then.
     overdrawn: usize,
@@ -18,10 +19,11 @@ struct State {
     waiting: PeerQueue<oneshot::Sender<()>>,
 }
 
-/// A permit, or a place in the queue.
+/// A permit, or a place in the queue. It exists from the start of a wait, so that a cancelled wait leaves the queue.
 #[derive(Debug)]
 pub(crate) struct Permit<'a> {
     semaphore: &'a PeerSemaphore,
+    /// `None` if the task never waited. Otherwise the task owns a permit as soon as the queue no longer has this place.
     place: Option<QueuePlace>,
 }
 
@@ -86,15 +88,27 @@ impl PeerSemaphore {
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
         let mut state = self.semaphore.state();
-        let own = self.place.and_then(|place| state.waiting.remove(place));
-        if own.is_none() && state.overdrawn > 0 {
+        if let Some(place) = self.place
+            && let Some(own_sender) = state.waiting.remove(place)
+        {
+            // The wait was cancelled before the task got a permit, so there is none to return.
+            drop(state);
+            drop(own_sender);
+            return;
+        }
+        // The task owns a permit, even if it was cancelled before it noticed that.
+        if state.overdrawn > 0 {
+            // A permit beyond the usual number ends with its task.
             state.overdrawn -= 1;
             return;
         }
-        let removed = own.or_else(|| state.waiting.pop());
-        state.free += usize::from(removed.is_none());
-        // The next task wakes without the lock.
+        let Some(next_task) = state.waiting.pop() else {
+            state.free += 1;
+            return;
+        };
+        // The permit passes straight to the next task, so that no new task overtakes it. The task wakes without the lock.
         drop(state);
+        drop(next_task);
     }
 }
 
