@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::internal::protobuf::put_varint;
 use crate::resource::put_name;
-use crate::wire::{field_len, put_field, put_head, put_varint, varint_len};
+use crate::wire::{field_len, put_field, put_head, varint_len};
 use crate::{EntryForm, Name, Resource, Version};
 
 /// The message that contains a SotW resource if it has more than a body.

@@ -2,6 +2,8 @@
 
 use bytes::{BufMut, BytesMut};
 
+use crate::internal::protobuf::put_varint;
+
 /// Key of a length-delimited field.
 pub(crate) const fn key(field: u8) -> u8 {
     field << 3 | 2
@@ -20,15 +22,6 @@ pub(crate) const fn field_len(len: usize) -> usize {
 pub(crate) fn put_head(field: u8, len: usize, out: &mut BytesMut) {
     out.put_u8(key(field));
     put_varint(len as u64, out);
-}
-
-pub(crate) fn put_varint(number: u64, out: &mut BytesMut) {
-    let mut rest = number;
-    while rest >= 0x80 {
-        out.put_u8((rest & 0x7f) as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
 }
 
 pub(crate) fn put_field(field: u8, value: &[u8], out: &mut BytesMut) {

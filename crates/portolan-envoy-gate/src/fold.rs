@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
-use portolan_core::{Name, Resource, Snapshot, TypeUrl};
+use portolan_core::{Name, REDACTED, Resource, Snapshot, TypeUrl};
 use portolan_resources::build;
 use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan_types::envoy::config::bootstrap::v3::bootstrap::{DynamicResources, StaticResources};
@@ -28,9 +28,6 @@ pub(super) type Key = (TypeUrl, Name);
 
 /// The cluster of the management server. Nothing is fetched from it.
 pub(super) const ADS: &str = "portolan-envoy-gate-ads";
-
-/// The text that replaces secrets in config dumps.
-const REDACTED: &[u8] = b"[redacted]";
 
 /// A secret, a cluster or a listener, with all resources that were inlined into it.
 #[derive(Clone, Debug)]
@@ -283,7 +280,8 @@ fn key(resource: &Resource) -> Key {
 /// Whether a config dump replaced the content of a secret.
 fn is_redacted(secret: &Resource) -> bool {
     let body = secret.body();
-    body.windows(REDACTED.len()).any(|part| part == REDACTED)
+    body.windows(REDACTED.len())
+        .any(|part| part == REDACTED.as_bytes())
 }
 
 fn has_discovered_localities(assignment: &ClusterLoadAssignment) -> bool {

@@ -71,25 +71,10 @@ pub(super) fn take<'a>(message: &'a [u8], numbers: &[u32]) -> Option<(Vec<u8>, V
 
 /// Appends a field with a message or a string.
 pub(super) fn put_bytes(number: u32, value: &[u8], out: &mut Vec<u8>) {
-    put_key(number, Wire::Bytes, out);
-    put_raw_varint(value.len() as u64, out);
-    out.extend_from_slice(value);
+    protobuf::put_field(number, Value::Bytes(value), out);
 }
 
 /// Appends a field with a number.
 pub(super) fn put_varint(number: u32, value: u64, out: &mut Vec<u8>) {
-    put_key(number, Wire::Varint, out);
-    put_raw_varint(value, out);
-}
-
-fn put_key(number: u32, wire: Wire, out: &mut Vec<u8>) {
-    put_raw_varint(u64::from(number) << 3 | wire as u64, out);
-}
-
-fn put_raw_varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
+    protobuf::put_field(number, Value::Varint(value), out);
 }

@@ -3,6 +3,7 @@
 //! A field counts as read if any implementation reads it, even if only to reject its presence. When gRPC adopts a field, add it here.
 //! The `grpc-rules` gate gives invalid values in unread fields to grpcio and grpc-go.
 
+use portolan_core::internal::protobuf::put_field;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_resources::reflect::HTTP_FILTERS;
 
@@ -205,7 +206,7 @@ fn pruned(audience: Audience, plan: &Message, bytes: &[u8], depth: usize) -> Opt
             _ => None,
         };
         match content {
-            Some(content) => wire::put(&mut out, number, Value::Bytes(&content)),
+            Some(content) => put_field(number, Value::Bytes(&content), &mut out),
             None => out.extend_from_slice(encoded),
         }
     }
@@ -221,8 +222,8 @@ fn pruned_any(audience: Audience, any: Body<'_>, depth: usize) -> Option<Vec<u8>
         depth,
     )?;
     let mut out = Vec::new();
-    wire::put(&mut out, ANY_URL.1, Value::Bytes(url.as_bytes()));
-    wire::put(&mut out, ANY_VALUE.1, Value::Bytes(&content));
+    put_field(ANY_URL.1, Value::Bytes(url.as_bytes()), &mut out);
+    put_field(ANY_VALUE.1, Value::Bytes(&content), &mut out);
     Some(out)
 }
 

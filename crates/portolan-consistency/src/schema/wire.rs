@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use portolan_core::internal::protobuf::{Malformed, Value, Wire, fields, last};
+use portolan_core::internal::protobuf::{Malformed, Value, Wire, fields, last, put_field};
 
 use super::plan::{Field, Members, Message, Oneof};
 
@@ -147,50 +147,17 @@ fn merged(plan: &Message, bytes: &[u8]) -> Result<Vec<u8>, Malformed> {
         match &values[..] {
             [Value::Bytes(_), _, ..] if !field.is_repeated() => {
                 let parts: Vec<_> = values.iter().filter_map(|value| value.bytes()).collect();
-                put(&mut out, field.number, Value::Bytes(&parts.concat()));
+                put_field(field.number, Value::Bytes(&parts.concat()), &mut out);
             }
             values => {
                 for value in values {
-                    put(&mut out, field.number, *value);
+                    put_field(field.number, *value, &mut out);
                 }
             }
         }
     }
     for (number, value) in free_numbers {
-        put(&mut out, number, value);
+        put_field(number, value, &mut out);
     }
     Ok(out)
-}
-
-pub(super) fn put(out: &mut Vec<u8>, number: u32, value: Value<'_>) {
-    let key = |wire: u32| u64::from(number << 3 | wire);
-    match value {
-        Value::Varint(value) => {
-            put_varint(out, key(0));
-            put_varint(out, value);
-        }
-        Value::Fixed64(value) => {
-            put_varint(out, key(1));
-            out.extend(value.to_le_bytes());
-        }
-        Value::Bytes(bytes) => {
-            put_varint(out, key(2));
-            put_varint(out, bytes.len() as u64);
-            out.extend(bytes);
-        }
-        Value::Fixed32(value) => {
-            put_varint(out, key(5));
-            out.extend(value.to_le_bytes());
-        }
-        // A group fits no field of a plan.
-        Value::Group => {}
-    }
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }

@@ -10,6 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use portolan_core::internal::fnv32;
 use portolan_core::{Name, Resource, Version};
 
 use super::remembered_nack::{NackedVersion, RememberedNack};
@@ -110,14 +111,9 @@ fn resolve_one(mark: &Mark, by_hash: &BTreeMap<u32, (&Resource, bool)>) -> Optio
     Some(nack)
 }
 
-/// FNV-1a.
 fn hash(name: &Name, version: &Version, is_skipped: bool) -> u32 {
     let bytes = name.bytes().chain([u8::from(is_skipped)]);
-    let mut hash = 0x811c_9dc5_u32;
-    for byte in bytes.chain(version.as_str().bytes()) {
-        hash = (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    }
-    hash
+    fnv32(bytes.chain(version.as_str().bytes()))
 }
 
 #[cfg(test)]

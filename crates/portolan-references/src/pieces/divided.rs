@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use portolan_core::internal::fnv32;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource, TypeUrl};
@@ -178,12 +179,6 @@ fn name_of(url: &TypeUrl, number: u32, member: &[u8]) -> Result<Name, Malformed>
     if others.is_empty() {
         return Ok(format!("({names})").into());
     }
-    // Chains with the same server names can differ in their other matchers.
-    Ok(format!("({names})#{:08x}", fnv(&others)).into())
-}
-
-/// A hash that is equal in all processes. A collision only makes two chains one piece.
-fn fnv(bytes: &[u8]) -> u32 {
-    let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-    bytes.iter().fold(0x811c_9dc5, step)
+    // Chains with the same server names can differ in their other matchers. A collision only makes two chains one piece.
+    Ok(format!("({names})#{:08x}", fnv32(others)).into())
 }

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
+use portolan_core::internal::fnv64;
 use portolan_core::{Resource, ResourceSet, ValueId};
 
 use super::plan::Canary;
@@ -284,11 +285,7 @@ impl Common {
     pub(crate) fn name(resource: &Resource) -> u64 {
         let url = resource.type_url().as_str();
         let message = url.rsplit('.').next().unwrap_or(url);
-        let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-        for byte in message.bytes().chain(resource.name().bytes()) {
-            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-        hash
+        fnv64(message.bytes().chain(resource.name().bytes()))
     }
 
     /// No bit for a resource that only one group has.

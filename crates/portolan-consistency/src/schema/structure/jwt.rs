@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use portolan_core::REDACTED;
+
 use super::body::{Body, Field};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
@@ -84,7 +86,7 @@ pub(super) fn provider(provider: Body<'_>, reporter: &mut Reporter<'_>) {
     let keys = provider.message(LOCAL_JWKS).and_then(inline);
     let keys = keys.map(String::from_utf8_lossy);
     // A config dump has a placeholder here.
-    let keys = keys.filter(|keys| !keys.is_empty() && keys != "[redacted]");
+    let keys = keys.filter(|keys| !keys.is_empty() && keys != REDACTED);
     if keys.is_some_and(|keys| !keys.trim_start().starts_with('{') || !keys.contains("keys")) {
         let remedy = r#"use a JSON object of the form {"keys": [...]}"#;
         reporter.envoy(LOCAL_JWKS.0, "is not a JSON Web Key Set", remedy);

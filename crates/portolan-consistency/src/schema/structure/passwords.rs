@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use portolan_core::REDACTED;
+
 use super::body::{Body, Field};
 use super::reporter::Reporter;
-use super::secrets::REDACTED;
 use super::values::inline;
 
 pub(super) const FILTER: &str = "envoy.extensions.filters.http.basic_auth.v3.BasicAuth";
@@ -23,7 +24,7 @@ pub(super) fn users(config: Body<'_>, reporter: &mut Reporter<'_>) {
     let Some(text) = config.message(USERS).and_then(inline) else {
         return;
     };
-    if text == REDACTED {
+    if text == REDACTED.as_bytes() {
         return;
     }
     if text.is_empty() && reporter.message == FILTER {

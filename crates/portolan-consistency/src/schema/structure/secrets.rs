@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use portolan_core::REDACTED;
+
 use super::body::{Body, Field};
 use super::reporter::Reporter;
 use super::values::inline;
@@ -14,9 +16,6 @@ pub(super) const PRIVATE_KEY_PROVIDER: Field = Field("private_key_provider", 6);
 pub(super) const PKCS12: Field = Field("pkcs12", 8);
 pub(super) const TRUSTED_CA: Field = Field("trusted_ca", 1);
 pub(super) const CUSTOM_VALIDATOR: Field = Field("custom_validator_config", 12);
-
-/// A config dump has this text in place of a key. The readers of dumps report it.
-pub(super) const REDACTED: &[u8] = b"[redacted]";
 
 const SECRET: &str = "envoy.extensions.transport_sockets.tls.v3.Secret";
 const LISTENER_SOCKETS: [&str; 3] = [
@@ -55,7 +54,8 @@ pub(super) fn certificate(secret: Body<'_>, reporter: &mut Reporter<'_>) {
         dates(chain, reporter);
     }
     let key = secret.message(PRIVATE_KEY).and_then(inline);
-    let Some(key) = key.filter(|key| *key != REDACTED && !secret.has(PASSWORD)) else {
+    // A config dump has a placeholder instead of the key. The readers of dumps report it.
+    let Some(key) = key.filter(|key| *key != REDACTED.as_bytes() && !secret.has(PASSWORD)) else {
         return;
     };
     let mut keys = blocks(key).into_iter();
@@ -115,7 +115,7 @@ pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
 
 /// Checks that all certificates are readable, and returns the key of the first one.
 fn first_certificate(pem: &[u8], field: Field, reporter: &mut Reporter<'_>) -> Option<PublicKey> {
-    if pem == REDACTED {
+    if pem == REDACTED.as_bytes() {
         return None;
     }
     let certificates = blocks(pem).into_iter().filter(Block::is_certificate);

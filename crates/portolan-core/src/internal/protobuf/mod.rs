@@ -3,7 +3,12 @@
 //! The reader follows the encoding rules of protobuf, and its tests compare it with prost. It does not look into the content of a
 //! length-delimited field. Like Envoy's decoder, callers ignore a field whose wire type differs from that in the schema.
 
+mod write;
+
 use std::iter::from_fn;
+
+pub use self::write::put_field;
+pub(crate) use self::write::put_varint;
 
 /// Field numbers have 29 bits.
 const MAX_NUMBER: u64 = (1 << 29) - 1;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::time::Duration;
 
+use portolan_core::internal::fnv64;
 use portolan_core::well_known::{EXTENSION_CONFIG, FILTER_CHAIN, ROUTE, SCOPED_ROUTE, SECRET};
 use portolan_core::{Name, Resource, TypeUrl};
 use portolan_engine::{Response, Variant};
@@ -52,10 +53,9 @@ impl Key {
     }
 }
 
-/// FNV-1a. The order in which Envoy applies resources depends on their names in a way that a server cannot foresee.
+/// The order in which Envoy applies resources depends on their names in a way that a server cannot foresee.
 pub(super) fn hash(name: &str) -> u64 {
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    name.bytes().fold(0xcbf2_9ce4_8422_2325, step)
+    fnv64(name.bytes())
 }
 
 #[derive(Debug)]

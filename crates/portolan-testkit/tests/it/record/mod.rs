@@ -18,6 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{env, fs};
 
+use portolan_core::internal::fnv32;
 use proptest::strategy::Strategy;
 
 use self::comparison::{Comparison, Entry};
@@ -128,11 +129,6 @@ fn read(path: &Path) -> Vec<Entry> {
     entries
 }
 
-/// FNV-1a with 32 bits. The hashers of the standard library can change with each version of Rust.
 fn digest(bytes: &[u8]) -> u32 {
-    let mut hash = 0x811c_9dc5_u32;
-    for byte in bytes {
-        hash = (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-    }
-    hash
+    fnv32(bytes.iter().copied())
 }
