@@ -6,6 +6,7 @@ use std::panic::{self, PanicHookInfo};
 use std::thread;
 use std::time::SystemTime;
 
+use portolan::core::internal::LogPhrase;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -20,24 +21,6 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::print::to_stderr;
 use crate::remote::variable;
 use crate::terminal::escape;
-
-/// The library addresses programmers. The users of the command know files, flags and subcommands instead.
-const ADVICE: [(&str, &str); 5] = [
-    ("denied by a gate: ", "the files are denied: "),
-    ("translator failed: ", ""),
-    (
-        "until the source provides a model",
-        "until the files are read",
-    ),
-    (
-        "call `Publisher::confirm_deletion`",
-        "run `portolan confirm`",
-    ),
-    (
-        "update the model again with `Change::allow_mass_deletion`",
-        "restart with --allow-mass-deletion",
-    ),
-];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Format {
@@ -168,10 +151,10 @@ impl Visit for Fields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        let reworded = ADVICE
-            .iter()
-            .fold(value.to_owned(), |text, (from, to)| text.replace(from, to));
-        self.0.insert(field.name().to_owned(), reworded.into());
+        self.0.insert(
+            field.name().to_owned(),
+            reworded(field.name(), value).into(),
+        );
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
@@ -187,5 +170,30 @@ impl Visit for Fields {
 
     fn record_bool(&mut self, field: &Field, value: bool) {
         self.0.insert(field.name().to_owned(), value.into());
+    }
+}
+
+/// The value of a field in the words of the CLI, whose users know files, flags and subcommands.
+fn reworded<'a>(field: &str, value: &'a str) -> &'a str {
+    match LogPhrase::in_field(field, value) {
+        None => value,
+        Some(LogPhrase::DeniedByGate) => "the files are denied",
+        Some(LogPhrase::TranslatorFailed) => "the files are invalid",
+        Some(LogPhrase::ConfirmDeletion) => "to publish it, run `portolan confirm`",
+        Some(LogPhrase::ConfirmOrAllowDeletion) => {
+            "to publish it, run `portolan confirm`, or restart with --allow-mass-deletion"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_phrase_is_reworded_only_in_its_own_field() {
+        let denied = LogPhrase::DeniedByGate.text();
+        assert_eq!(reworded("outcome", denied), "the files are denied");
+        assert_eq!(reworded("node", denied), denied);
     }
 }

@@ -1,5 +1,7 @@
 //! The advice at the end of the guard's errors. It must name only calls that would work.
 
+use portolan_core::internal::LogPhrase;
+
 use crate::{EndpointLoss, GateError, MassDeletion};
 
 /// How the caller can publish a denied deletion.
@@ -37,4 +39,23 @@ impl Remedy {
             Self::None => "",
         }
     }
+}
+
+/// The message of a denial that the caller can confirm, and separately its advice. `None` for all other errors.
+pub(crate) fn split_off_advice(error: &GateError) -> Option<(String, LogPhrase)> {
+    if let Some(deletion) = error.reason().downcast_ref::<MassDeletion>()
+        && matches!(deletion.remedy, Remedy::Confirm)
+    {
+        let mut deletion = deletion.clone();
+        deletion.remedy = Remedy::None;
+        return Some((deletion.to_string(), LogPhrase::ConfirmOrAllowDeletion));
+    }
+    if let Some(loss) = error.reason().downcast_ref::<EndpointLoss>()
+        && matches!(loss.remedy, Remedy::Confirm)
+    {
+        let mut loss = loss.clone();
+        loss.remedy = Remedy::None;
+        return Some((loss.to_string(), LogPhrase::ConfirmDeletion));
+    }
+    None
 }

@@ -3,6 +3,7 @@
 use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{ResourceSet, Snapshot};
 
+use crate::report::logged_failure::LoggedFailure;
 use crate::{Outcome, PublishReport};
 
 #[derive(Debug, Default)]
@@ -36,7 +37,10 @@ impl Frozen {
         let sizes = [ENDPOINT, SECRET].map(|url| snapshot.set(&url).map_or(0, ResourceSet::len));
         Self {
             count: sizes.iter().sum(),
-            cause: format!("all are frozen: {}", report.outcome),
+            cause: format!(
+                "all are frozen: {}",
+                LoggedFailure::of(&report.outcome).error
+            ),
         }
     }
 }
