@@ -1,11 +1,15 @@
 //! Decides whether Envoy can read a resource, or only gRPC.
 
 use portolan_core::Resource;
+use portolan_core::internal::field_numbers::{any, api_listener, listener};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::LISTENER;
 
-/// `Listener.api_listener`, `ApiListener.api_listener` and `Any.type_url`.
-const PATH_TO_API_TYPE: [u32; 3] = [19, 1, 1];
+const PATH_TO_API_TYPE: [u32; 3] = [
+    listener::API_LISTENER,
+    api_listener::API_LISTENER,
+    any::TYPE_URL,
+];
 /// Envoy Mobile has another type in its API listener.
 const MANAGER: &str =
     "/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";

@@ -9,6 +9,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_core::internal::field_numbers::{route_configuration, virtual_host};
 use portolan_core::internal::protobuf::repeated;
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
@@ -17,13 +18,6 @@ use crate::change::EntryChange;
 use crate::finding::FindingKey;
 use crate::report::Store;
 use crate::{Finding, FindingKind, Policy, Severity};
-
-/// Fields of `RouteConfiguration`.
-const VIRTUAL_HOSTS: u32 = 2;
-const VHDS: u32 = 9;
-/// Fields of `VirtualHost`.
-const NAME: u32 = 1;
-const DOMAINS: u32 = 2;
 
 /// Decides which duplicates are errors.
 #[derive(Clone, Copy, Debug)]
@@ -282,13 +276,19 @@ fn rivals(routes: Option<&Resource>) -> BTreeMap<String, Claimant> {
 }
 
 fn has_vhds(routes: &Resource) -> bool {
-    repeated(&routes.body(), VHDS).next().is_some()
+    repeated(&routes.body(), route_configuration::VHDS)
+        .next()
+        .is_some()
 }
 
 fn inline_claims(routes: &Resource) -> BTreeMap<String, Claimant> {
     let mut claims = BTreeMap::new();
-    for (nth, host) in repeated(&routes.body(), VIRTUAL_HOSTS).enumerate() {
-        let name = String::from_utf8_lossy(repeated(host, NAME).last().unwrap_or_default());
+    for (nth, host) in repeated(&routes.body(), route_configuration::VIRTUAL_HOSTS).enumerate() {
+        let name = String::from_utf8_lossy(
+            repeated(host, virtual_host::NAME)
+                .last()
+                .unwrap_or_default(),
+        );
         for (at, domain) in domains_of(host).enumerate() {
             claims.entry(domain).or_insert_with(|| Claimant {
                 type_url: ROUTE,
@@ -302,5 +302,6 @@ fn inline_claims(routes: &Resource) -> BTreeMap<String, Claimant> {
 }
 
 fn domains_of(host: &[u8]) -> impl Iterator<Item = String> {
-    repeated(host, DOMAINS).map(|domain| String::from_utf8_lossy(domain).to_ascii_lowercase())
+    repeated(host, virtual_host::DOMAINS)
+        .map(|domain| String::from_utf8_lossy(domain).to_ascii_lowercase())
 }

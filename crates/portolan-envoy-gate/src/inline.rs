@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use portolan_core::internal::field_numbers::typed_struct;
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::EXTENSION_CONFIG;
 use portolan_resources::build;
@@ -24,8 +25,6 @@ use super::fold::{ADS, Fold, Key};
 const MAX_DEPTH: usize = 100;
 
 const TYPED_STRUCTS: [&str; 2] = ["xds.type.v3.TypedStruct", "udpa.type.v1.TypedStruct"];
-/// `TypedStruct.type_url`.
-const INNER_TYPE_URL: u32 = 1;
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(portolan_types::FILE_DESCRIPTOR_SET);
@@ -196,7 +195,7 @@ fn type_of(config: &Any) -> String {
     if !TYPED_STRUCTS.contains(&name) {
         return name.to_owned();
     }
-    let inner_url = protobuf::repeated(&config.value, INNER_TYPE_URL).last();
+    let inner_url = protobuf::repeated(&config.value, typed_struct::TYPE_URL).last();
     full_name(&String::from_utf8_lossy(inner_url.unwrap_or_default())).to_owned()
 }
 

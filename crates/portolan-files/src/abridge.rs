@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use portolan_core::internal::field_numbers::any;
 use portolan_core::internal::protobuf::{Value, fields, repeated};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
@@ -17,10 +18,6 @@ const MAX_WHOLE: usize = 32 * 1024;
 
 /// The number of nested messages that are shortened.
 const MAX_DEPTH: usize = 32;
-
-/// The fields of an `Any`.
-const TYPE_URL: u32 = 1;
-const PACKED: u32 = 2;
 
 /// The old and the new version of something.
 type Both<T> = [T; 2];
@@ -48,12 +45,12 @@ fn abridge_message(
     }
     let mut replacements = Replacements::default();
     if message.full_name() == "google.protobuf.Any" {
-        let [old_url, new_url] = bodies.map(|body| only(body, TYPE_URL));
+        let [old_url, new_url] = bodies.map(|body| only(body, any::TYPE_URL));
         let url = old_url.filter(|_| old_url == new_url)?;
         let packed = message_type(str::from_utf8(url).ok()?)?;
-        let values = [only(bodies[0], PACKED)?, only(bodies[1], PACKED)?];
+        let values = [only(bodies[0], any::VALUE)?, only(bodies[1], any::VALUE)?];
         let shortened = abridge_message(&packed, values, depth + 1)?;
-        replace(&mut replacements, PACKED, [0, 0], shortened);
+        replace(&mut replacements, any::VALUE, [0, 0], shortened);
     } else if !has_own_form(message) {
         let present = fields(bodies[0]).map_while(Result::ok);
         for number in BTreeSet::from_iter(present.map(|(number, _)| number)) {

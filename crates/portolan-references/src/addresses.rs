@@ -2,6 +2,11 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use portolan_core::internal::field_numbers::{
+    additional_address, address, endpoint, lb_endpoint, listener, locality_endpoints,
+    socket_address,
+};
+
 use super::schema::{BIND_TO_PORT, LOCALITIES};
 use super::wire::{self, Malformed};
 
@@ -55,12 +60,19 @@ impl Socket {
     /// address can have no duplicate.
     fn bound(&self, binds: bool) -> Result<Option<String>, Malformed> {
         let (host, port) = read(&self.encoded)?;
-        let (Some(socket), Some(port)) = (wire::get_bytes(&self.encoded, 1)?, port) else {
-            return Ok(wire::get_bytes(&self.encoded, 2)?.map(|_| format!("pipe {host}")));
+        let (Some(socket), Some(port)) = (
+            wire::get_bytes(&self.encoded, address::SOCKET_ADDRESS)?,
+            port,
+        ) else {
+            return Ok(
+                wire::get_bytes(&self.encoded, address::PIPE)?.map(|_| format!("pipe {host}"))
+            );
         };
-        let port = match wire::get_bytes(socket, 4)? {
+        let port = match wire::get_bytes(socket, socket_address::NAMED_PORT)? {
             Some(named) => wire::text(named)?.to_owned(),
-            None if port == 0 && (binds || wire::get_varint(socket, 3)?.is_none()) => {
+            None if port == 0
+                && (binds || wire::get_varint(socket, socket_address::PORT_VALUE)?.is_none()) =>
+            {
                 return Ok(None);
             }
             None => port.to_string(),
@@ -74,10 +86,12 @@ impl Socket {
             Err(_) if host.contains(':') => format!("[{host}]"),
             Err(_) => host.to_owned(),
         };
-        Ok(Some(match wire::get_text(socket, 7)? {
-            "" => format!("{protocol} {host}:{port}"),
-            namespace => format!("{protocol} {host}:{port} in {namespace}"),
-        }))
+        Ok(Some(
+            match wire::get_text(socket, socket_address::NETWORK_NAMESPACE_FILEPATH)? {
+                "" => format!("{protocol} {host}:{port}"),
+                namespace => format!("{protocol} {host}:{port} in {namespace}"),
+            },
+        ))
     }
 }
 
@@ -85,14 +99,23 @@ impl Socket {
 pub(super) fn of_listener(listener: &[u8]) -> Result<Vec<Socket>, Malformed> {
     let socket = |address: &[u8]| {
         let (host, port) = read(address)?;
-        let protocol = wire::get_varint(wire::get_bytes(address, 1)?.unwrap_or_default(), 1)?;
+        let protocol = wire::get_varint(
+            wire::get_bytes(address, address::SOCKET_ADDRESS)?.unwrap_or_default(),
+            socket_address::PROTOCOL,
+        )?;
         Ok(Socket {
             key: port.map_or_else(|| host.to_owned(), |port| format!(":{port}")),
             encoded: address.to_vec(),
             ip: port.map(|_| (host.parse().ok(), protocol.unwrap_or(0))),
         })
     };
-    let addresses = [wire::at(listener, &[2])?, wire::at(listener, &[33, 1])?];
+    let addresses = [
+        wire::at(listener, &[listener::ADDRESS])?,
+        wire::at(
+            listener,
+            &[listener::ADDITIONAL_ADDRESSES, additional_address::ADDRESS],
+        )?,
+    ];
     addresses.into_iter().flatten().map(socket).collect()
 }
 
@@ -130,16 +153,25 @@ pub(super) fn of_endpoints(assignment: &[u8]) -> Result<Vec<String>, Malformed> 
         let (host, port) = read(address)?;
         Ok(format!("{host}:{}", port.unwrap_or(0)))
     };
-    let addresses = wire::at(assignment, &[LOCALITIES, 2, 1, 1])?;
+    let addresses = wire::at(
+        assignment,
+        &[
+            LOCALITIES,
+            locality_endpoints::LB_ENDPOINTS,
+            lb_endpoint::ENDPOINT,
+            endpoint::ADDRESS,
+        ],
+    )?;
     addresses.into_iter().map(text).collect()
 }
 
 /// The host and port of a `socket_address`, or else the name of a `pipe` or an `envoy_internal_address`.
 fn read(address: &[u8]) -> Result<(&str, Option<u64>), Malformed> {
-    let Some(socket) = wire::get_bytes(address, 1)? else {
-        let other = wire::get_bytes(address, 2)?.or(wire::get_bytes(address, 3)?);
+    let Some(socket) = wire::get_bytes(address, address::SOCKET_ADDRESS)? else {
+        let other = wire::get_bytes(address, address::PIPE)?
+            .or(wire::get_bytes(address, address::ENVOY_INTERNAL_ADDRESS)?);
         return Ok((wire::get_text(other.unwrap_or_default(), 1)?, None));
     };
-    let port = wire::get_varint(socket, 3)?.unwrap_or(0);
-    Ok((wire::get_text(socket, 2)?, Some(port)))
+    let port = wire::get_varint(socket, socket_address::PORT_VALUE)?.unwrap_or(0);
+    Ok((wire::get_text(socket, socket_address::ADDRESS)?, Some(port)))
 }

@@ -1,13 +1,11 @@
 use portolan_core::Resource;
+use portolan_core::internal::field_numbers::filter_chain;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, RUNTIME, SCOPED_ROUTE,
     SECRET,
 };
 
 use crate::wire;
-
-/// `FilterChain.name`. The other messages have their name in the first field.
-const CHAIN_NAME: u32 = 7;
 
 /// The result of `portolan_resources::inner_name`.
 #[must_use]
@@ -24,9 +22,10 @@ pub fn inner_name(resource: &Resource) -> Option<String> {
         SECRET,
     ];
     let name = match named.contains(url) {
+        // These messages have their name in the first field.
         true => wire::get_bytes(&body, 1).ok()?,
         false if *url == FILTER_CHAIN => {
-            let name = wire::get_bytes(&body, CHAIN_NAME).ok()?;
+            let name = wire::get_bytes(&body, filter_chain::NAME).ok()?;
             name.filter(|name| !name.is_empty())
         }
         false => None,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use portolan_core::internal::field_numbers::duration;
 use portolan_core::internal::protobuf::{self, Value, Wire};
 
 /// Bytes that are not a protobuf message, or a string that is not UTF-8.
@@ -32,8 +33,8 @@ pub(super) fn get_text(message: &[u8], number: u32) -> Result<&str, Malformed> {
 /// A `google.protobuf.Duration`, unless it is missing or invalid.
 pub(super) fn get_duration(message: &[u8], number: u32) -> Option<Duration> {
     let duration = get_bytes(message, number).ok()??;
-    let seconds = get_varint(duration, 1).ok()?.unwrap_or(0);
-    let nanos = get_varint(duration, 2).ok()?.unwrap_or(0);
+    let seconds = get_varint(duration, duration::SECONDS).ok()?.unwrap_or(0);
+    let nanos = get_varint(duration, duration::NANOS).ok()?.unwrap_or(0);
     Duration::from_secs(seconds).checked_add(Duration::from_nanos(nanos))
 }
 

@@ -8,6 +8,7 @@ mod fields;
 use std::collections::HashMap;
 use std::fmt;
 
+use portolan_core::internal::field_numbers::any;
 use portolan_core::internal::protobuf::repeated;
 use portolan_core::internal::text::abbreviate;
 use portolan_core::{Resource, Snapshot};
@@ -19,8 +20,7 @@ use crate::finding::steps;
 /// Longer names are abbreviated.
 const MAX_NAME: usize = 100;
 
-/// The fields of an `Any`, and those of a map entry.
-const TYPE_URL: u32 = 1;
+/// The fields of a map entry.
 const KEY: u32 = 1;
 const VALUE: u32 = 2;
 
@@ -170,12 +170,14 @@ impl<'a> Reader<'a> {
 
 /// The content of an `Any`, if the step is its type in snake case.
 fn unpack<'a>(any: &'a [u8], step: &str) -> Option<Message<'a>> {
-    let (_, name) = str::from_utf8(last(any, TYPE_URL)).ok()?.rsplit_once('/')?;
+    let (_, name) = str::from_utf8(last(any, any::TYPE_URL))
+        .ok()?
+        .rsplit_once('/')?;
     let (_, short_name) = name.rsplit_once('.')?;
     if !short_name.eq_ignore_ascii_case(&step.replace('_', "")) {
         return None;
     }
-    let bytes = last(any, VALUE);
+    let bytes = last(any, any::VALUE);
     Some(Message { name, bytes })
 }
 

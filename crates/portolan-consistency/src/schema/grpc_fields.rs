@@ -12,7 +12,6 @@ use super::messages::message_of;
 use super::plan::{Holds, Message};
 use super::structure::{Body, Field};
 use super::walk::MAX_DEPTH;
-use super::wire;
 use crate::audience::Audience;
 
 const LISTENER: &str = "envoy.config.listener.v3.Listener";

@@ -1,9 +1,7 @@
 //! Divides an encoded route configuration at its virtual hosts, which many route configurations share.
 
+use super::field_numbers::route_configuration;
 use super::protobuf::fields;
-
-/// `RouteConfiguration.virtual_hosts`.
-const VIRTUAL_HOSTS: u32 = 2;
 
 /// The length of a virtual host with one route, by which room for the segments is reserved.
 const SHORT_HOST_LEN: usize = 96;
@@ -18,7 +16,7 @@ pub fn split_at_hosts(routes: &[u8]) -> Vec<&[u8]> {
     let mut field_start = 0;
     for (number, _, encoded) in fields(routes).encoded().map_while(Result::ok) {
         let field_end = field_start + encoded.len();
-        if number == VIRTUAL_HOSTS {
+        if number == route_configuration::VIRTUAL_HOSTS {
             if segment_start < field_start {
                 segments.push(&routes[segment_start..field_start]);
             }
@@ -35,7 +33,10 @@ pub fn split_at_hosts(routes: &[u8]) -> Vec<&[u8]> {
 
 /// Whether a result of [`split_at_hosts`] is a virtual host. No other segment starts with one.
 pub(crate) fn is_host(segment: &[u8]) -> bool {
-    matches!(fields(segment).next(), Some(Ok((VIRTUAL_HOSTS, _))))
+    matches!(
+        fields(segment).next(),
+        Some(Ok((route_configuration::VIRTUAL_HOSTS, _)))
+    )
 }
 
 #[cfg(test)]

@@ -3,17 +3,13 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
+use portolan_core::internal::field_numbers::{listener, route_configuration};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
 
 use super::Culprit;
 use crate::fold::Key;
-
-/// The fields with members.
-const FILTER_CHAINS: u32 = 3;
-const DEFAULT_FILTER_CHAIN: u32 = 25;
-const VIRTUAL_HOSTS: u32 = 2;
 
 /// An encoded `default_filter_chain` without filters, because Envoy rejects a TCP listener without any chain.
 const EMPTY_CHAIN: [u8; 3] = [0xca, 0x01, 0x00];
@@ -137,9 +133,9 @@ impl Members {
 fn divide(resource: &Resource) -> (Vec<u8>, Vec<(String, Vec<u8>)>) {
     let is_listener = *resource.type_url() == LISTENER;
     let (list_number, list_name) = if is_listener {
-        (FILTER_CHAINS, "filter_chains")
+        (listener::FILTER_CHAINS, "filter_chains")
     } else {
-        (VIRTUAL_HOSTS, "virtual_hosts")
+        (route_configuration::VIRTUAL_HOSTS, "virtual_hosts")
     };
     let mut rest = Vec::new();
     let mut members = Vec::new();
@@ -149,7 +145,7 @@ fn divide(resource: &Resource) -> (Vec<u8>, Vec<(String, Vec<u8>)>) {
         if number == list_number {
             members.push((format!("{list_name}[{listed}]"), encoded.to_vec()));
             listed += 1;
-        } else if is_listener && number == DEFAULT_FILTER_CHAIN {
+        } else if is_listener && number == listener::DEFAULT_FILTER_CHAIN {
             members.push(("default_filter_chain".to_owned(), encoded.to_vec()));
         } else {
             rest.extend_from_slice(encoded);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use portolan_core::internal::field_numbers::{aggregate_cluster, cluster};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Name, Resource, Snapshot};
@@ -14,10 +15,6 @@ use prost::bytes::Bytes;
 use super::extension_type;
 use super::opaque::{AGGREGATE_CLUSTER, opaque_field, opaque_filters};
 use super::sight::Sight;
-
-/// The numbers of `Cluster.cluster_type`, and of an aggregate cluster's `clusters`.
-const CLUSTER_TYPE: u32 = 38;
-const MEMBERS: u32 = 1;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct OpaqueReader {
@@ -110,12 +107,12 @@ fn converted(cluster: &Resource) -> Bytes {
 
 /// Empty unless the cluster is an aggregate one.
 fn members(cluster: &[u8]) -> Vec<String> {
-    let encoded = protobuf::repeated(cluster, CLUSTER_TYPE).last();
+    let encoded = protobuf::repeated(cluster, cluster::CLUSTER_TYPE).last();
     let custom = CustomClusterType::decode(encoded.unwrap_or_default()).unwrap_or_default();
     let config = custom.typed_config.unwrap_or_default();
     let mut names = Vec::new();
     if extension_type(&config) == AGGREGATE_CLUSTER {
-        for name in protobuf::repeated(&config.value, MEMBERS) {
+        for name in protobuf::repeated(&config.value, aggregate_cluster::CLUSTERS) {
             names.push(String::from_utf8_lossy(name).into_owned());
         }
     }

@@ -6,6 +6,7 @@ use std::mem::take;
 use std::ops::Bound;
 use std::sync::OnceLock;
 
+use portolan_core::internal::field_numbers::route_configuration;
 use portolan_core::internal::protobuf::{Value, fields};
 use portolan_core::{Resource, Snapshot};
 use portolan_types::envoy::config::route::v3::route::Action;
@@ -21,9 +22,6 @@ use super::rule::RouteRule;
 use super::unmodelled::{UnmodelledFields, name_fields};
 use super::vhds::{HostOrigin, add_discovered};
 use crate::request::split_port;
-
-/// `RouteConfiguration.virtual_hosts`.
-const VIRTUAL_HOSTS: u32 = 2;
 
 #[derive(Debug)]
 pub(crate) struct RouteTable {
@@ -98,7 +96,9 @@ impl RouteTable {
         let mut encoded_hosts = Vec::new();
         for field in fields(&body).encoded() {
             match field.ok()? {
-                (VIRTUAL_HOSTS, Value::Bytes(host), _) => encoded_hosts.push(body.slice_ref(host)),
+                (route_configuration::VIRTUAL_HOSTS, Value::Bytes(host), _) => {
+                    encoded_hosts.push(body.slice_ref(host))
+                }
                 (_, _, encoded) => settings.extend_from_slice(encoded),
             }
         }

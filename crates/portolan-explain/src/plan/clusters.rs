@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use portolan_core::internal::field_numbers::{cluster, eds_cluster_config};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Name, Resource, Snapshot};
@@ -19,10 +20,6 @@ use crate::model::sight::Sight;
 use crate::model::unmodelled::{UnmodelledFields, name_fields};
 
 const MAX_NAMED: usize = 20;
-
-const EDS_CLUSTER_CONFIG: u32 = 3;
-const SERVICE_NAME: u32 = 2;
-const METADATA: u32 = 25;
 
 /// The settings that choose an endpoint or connect to it. No filter of the cluster is among them.
 const ABOUT_ENDPOINTS: [&str; 13] = [
@@ -86,7 +83,7 @@ pub(super) fn with_other_metadata(old: &Snapshot, new: &Snapshot) -> HashSet<Str
     for name in changed_names(old, new, &CLUSTER) {
         let sides = [old, new].map(|side| side.lookup(&CLUSTER, &name).present());
         if let [Some(before), Some(after)] = sides
-            && protobuf::repeated(&before.body(), METADATA).ne(protobuf::repeated(&after.body(), METADATA))
+            && protobuf::repeated(&before.body(), cluster::METADATA).ne(protobuf::repeated(&after.body(), cluster::METADATA))
             // The entries of a map can have any order.
             && changed_settings(before, after).contains(&"metadata")
         {
@@ -132,8 +129,8 @@ pub(super) fn describe(old: &Snapshot, new: &Snapshot) -> Vec<String> {
 /// The name of the cluster's `ClusterLoadAssignment`. `None` without EDS.
 pub(super) fn assignment_of(cluster: &Resource) -> Option<Name> {
     let body = cluster.body();
-    let eds = protobuf::repeated(&body, EDS_CLUSTER_CONFIG).last()?;
-    match protobuf::repeated(eds, SERVICE_NAME).last() {
+    let eds = protobuf::repeated(&body, cluster::EDS_CLUSTER_CONFIG).last()?;
+    match protobuf::repeated(eds, eds_cluster_config::SERVICE_NAME).last() {
         None | Some([]) => Some(cluster.name().clone()),
         Some(name) => Some(Name::from(str::from_utf8(name).ok()?)),
     }

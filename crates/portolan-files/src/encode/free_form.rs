@@ -2,19 +2,12 @@
 //!
 //! The generated messages would take about a hundred times the memory of these bytes, also for each repetition by an alias.
 
+use portolan_core::internal::field_numbers::value;
 use prost::encoding::{bool, double, int32};
 
 use super::{Encoder, delimit, sort_encoded};
 use crate::problem::Severity;
 use crate::tree::{Node, Value};
-
-/// The fields of a `Value`.
-const NULL: u32 = 1;
-const NUMBER: u32 = 2;
-const STRING: u32 = 3;
-const BOOL: u32 = 4;
-const STRUCT: u32 = 5;
-const LIST: u32 = 6;
 
 /// `Struct.fields` and `ListValue.values`.
 const ELEMENTS: u32 = 1;
@@ -77,21 +70,23 @@ impl Encoder<'_> {
         }
         let start = out.len();
         match node.value.untagged() {
-            Value::Null | Value::Blank | Value::Tagged(_) => int32::encode(NULL, &0, out),
-            Value::Bool(value) => bool::encode(BOOL, value, out),
-            Value::Int(number) => double::encode(NUMBER, &f64::from(*number), out),
+            Value::Null | Value::Blank | Value::Tagged(_) => {
+                int32::encode(value::NULL_VALUE, &0, out)
+            }
+            Value::Bool(value) => bool::encode(value::BOOL_VALUE, value, out),
+            Value::Int(number) => double::encode(value::NUMBER_VALUE, &f64::from(*number), out),
             Value::Number(text) => {
                 let number = text.parse().expect("the parser checks each number");
-                double::encode(NUMBER, &number, out);
+                double::encode(value::NUMBER_VALUE, &number, out);
             }
-            Value::Text(text) => encode_text(STRING, text, out),
+            Value::Text(text) => encode_text(value::STRING_VALUE, text, out),
             Value::List(nodes) => {
                 self.json_list(nodes, out);
-                delimit(LIST, start, out);
+                delimit(value::LIST_VALUE, start, out);
             }
             Value::Map(_) => {
                 self.json_object(node, None, out);
-                delimit(STRUCT, start, out);
+                delimit(value::STRUCT_VALUE, start, out);
             }
         }
     }

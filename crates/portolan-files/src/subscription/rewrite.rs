@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use portolan_core::internal::field_numbers::config_source;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_core::{Name, Resource, TypeUrl};
 use portolan_types::Any;
@@ -22,8 +23,7 @@ use crate::schema::Schema;
 /// The limit of protobuf's parsers.
 const MAX_DEPTH: usize = 100;
 
-/// The numbers of `ads` and `self` in a `ConfigSource`.
-const FROM_SENDER: [u32; 2] = [3, 5];
+const FROM_SENDER: [u32; 2] = [config_source::ADS, config_source::SELF];
 
 const MALFORMED: &str = "the message is malformed";
 

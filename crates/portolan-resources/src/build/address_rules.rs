@@ -1,5 +1,6 @@
 //! Chooses the address that the ranges in an RBAC filter match.
 
+use portolan_core::internal::field_numbers::http_rbac;
 use portolan_core::internal::protobuf;
 use portolan_types::Any;
 use portolan_types::envoy::config::rbac::v3::principal::{Identifier, Set};
@@ -10,7 +11,7 @@ use prost::Message as _;
 use super::partial_messages::NetworkRbac;
 
 /// `rules` and `shadow_rules`, which have these numbers in both the HTTP filter and the network filter.
-const RULE_FIELDS: [u32; 2] = [1, 2];
+const RULE_FIELDS: [u32; 2] = [http_rbac::RULES, http_rbac::SHADOW_RULES];
 
 /// The address that a [`remote_range`](super::remote_range) matches.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,16 +1,15 @@
 use std::fmt;
 use std::sync::Arc;
 
+use portolan_core::internal::field_numbers::route_configuration;
 use portolan_core::internal::protobuf::fields;
 use portolan_core::internal::{Segment, split_at_hosts};
 use portolan_core::{Resource, ResourceBuilder, well_known};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;
 
-/// The field number of `RouteConfiguration.virtual_hosts`.
-const VIRTUAL_HOSTS: u32 = 2;
 /// The encoded key of that field: its number, and the wire type of a message.
-const VIRTUAL_HOSTS_KEY: u8 = ((VIRTUAL_HOSTS as u8) << 3) | 2;
+const VIRTUAL_HOSTS_KEY: u8 = ((route_configuration::VIRTUAL_HOSTS as u8) << 3) | 2;
 
 /// A virtual host that is encoded once for many route configurations, see [`route_configuration_from`]. Clones share the bytes.
 #[derive(Clone)]
@@ -103,7 +102,7 @@ pub fn route_configuration_from<'a>(
 fn end_of_hosts(routes: &[u8]) -> usize {
     let mut end = 0;
     for (number, _, encoded) in fields(routes).encoded().map_while(Result::ok) {
-        if number > VIRTUAL_HOSTS {
+        if number > route_configuration::VIRTUAL_HOSTS {
             break;
         }
         end += encoded.len();

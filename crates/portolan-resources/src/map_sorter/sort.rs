@@ -3,14 +3,13 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use portolan_core::internal::field_numbers::any;
 use portolan_core::internal::protobuf::{self, Value, Wire};
 use prost::Message as _;
 
 use super::schema::{MessageType, Schema};
 
 const ANY: &str = "google.protobuf.Any";
-const ANY_TYPE_URL: u32 = 1;
-const ANY_VALUE: u32 = 2;
 const ENTRY_KEY: u32 = 1;
 
 /// The limit of protobuf's decoders for messages in each other. It also bounds the stack, and how often a byte is copied.
@@ -71,7 +70,7 @@ impl Walk<'_> {
             };
             let field = at..at + reader.offset();
             at = field.end;
-            let inner = packed.filter(|_| number == ANY_VALUE);
+            let inner = packed.filter(|_| number == any::VALUE);
             let inner = inner.or_else(|| schema.field(message, number));
             // Like a decoder, take a field with another wire type as an unknown one.
             if let Some((inner, len)) = inner.zip(value.bytes().map(<[u8]>::len)) {
@@ -89,7 +88,7 @@ impl Walk<'_> {
 
 /// The type of the content of an `Any`. Its URL can come after the content.
 fn packed_type<'a>(schema: &'a Schema, any: &[u8]) -> Option<&'a MessageType> {
-    let url = protobuf::last(any, ANY_TYPE_URL, Wire::Bytes).ok()??;
+    let url = protobuf::last(any, any::TYPE_URL, Wire::Bytes).ok()??;
     let url = std::str::from_utf8(url.bytes()?).ok()?;
     schema.find(url.rsplit('/').next()?)
 }

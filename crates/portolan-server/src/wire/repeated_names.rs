@@ -4,14 +4,12 @@ use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use foldhash::quality::FixedState;
+use portolan_core::internal::field_numbers::discovery_request;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_engine::{Request, SotwRequest, Variant};
 
 use super::RequestError;
 use super::request::{Bounds, Inbound, read};
-
-/// The field `resource_names`.
-const NAMES: u32 = 3;
 
 /// Fewer names are cheap to decode.
 const MIN_NAMES: usize = 32;
@@ -62,7 +60,7 @@ impl List {
         let list = &message[start_of_names(message)?..];
         let mut fields = protobuf::fields(list);
         for _ in &request.names {
-            let (NAMES, Value::Bytes(_)) = fields.next()?.ok()? else {
+            let (discovery_request::RESOURCE_NAMES, Value::Bytes(_)) = fields.next()?.ok()? else {
                 return None;
             };
         }
@@ -100,7 +98,11 @@ fn start_of_names(message: &[u8]) -> Option<usize> {
     let mut fields = protobuf::fields(message);
     (0..=5).find_map(|_| {
         let start = fields.offset();
-        matches!(fields.next(), Some(Ok((NAMES, _)))).then_some(start)
+        matches!(
+            fields.next(),
+            Some(Ok((discovery_request::RESOURCE_NAMES, _)))
+        )
+        .then_some(start)
     })
 }
 

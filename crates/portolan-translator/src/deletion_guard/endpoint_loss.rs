@@ -1,5 +1,6 @@
 //! Counts the endpoints that a snapshot loses.
 
+use portolan_core::internal::field_numbers::{self, assignment, locality_endpoints};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_core::{Name, Resource, TypeUrl};
@@ -7,15 +8,6 @@ use portolan_core::{Name, Resource, TypeUrl};
 use crate::Proposal;
 use crate::deletion_guard::remedy::Remedy;
 use crate::endpoint_list::ENDPOINT_LIST;
-
-/// `ClusterLoadAssignment.endpoints`.
-const LOCALITIES: u32 = 2;
-/// `LocalityLbEndpoints.lb_endpoints`.
-const LB_ENDPOINTS: u32 = 2;
-/// `LocalityLbEndpoints.load_balancer_endpoints`.
-const NESTED_LIST: u32 = 7;
-/// `LbEndpointList.lb_endpoints` and `LbEndpointCollection.entries`.
-const ENTRIES: u32 = 1;
 
 /// The loss of endpoints that a [`MassDeletionGuard`](crate::MassDeletionGuard::with_max_endpoint_percent) denied: the
 /// [reason](crate::GateError::reason) why the snapshot was not published.
@@ -95,14 +87,21 @@ pub(crate) fn changes<'a, G>(
 
 /// The number of endpoints in an assignment, in a list collection, or in a member of a glob collection.
 pub(crate) fn count(resource: &Resource) -> usize {
-    let entries = |list: &[u8]| protobuf::repeated(list, ENTRIES).count();
+    // `LbEndpointCollection.entries` has the same number.
+    let entries =
+        |list: &[u8]| protobuf::repeated(list, field_numbers::endpoint_list::LB_ENDPOINTS).count();
     let of_locality = |locality: &[u8]| {
-        let nested: usize = protobuf::repeated(locality, NESTED_LIST).map(entries).sum();
-        nested + protobuf::repeated(locality, LB_ENDPOINTS).count()
+        let nested: usize =
+            protobuf::repeated(locality, locality_endpoints::LOAD_BALANCER_ENDPOINTS)
+                .map(entries)
+                .sum();
+        nested + protobuf::repeated(locality, locality_endpoints::LB_ENDPOINTS).count()
     };
     let body = resource.body();
     match resource.type_url() {
-        url if *url == ENDPOINT => protobuf::repeated(&body, LOCALITIES).map(of_locality).sum(),
+        url if *url == ENDPOINT => protobuf::repeated(&body, assignment::ENDPOINTS)
+            .map(of_locality)
+            .sum(),
         url if *url == ENDPOINT_LIST => entries(&body),
         _ => 1,
     }

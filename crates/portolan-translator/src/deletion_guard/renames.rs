@@ -6,21 +6,13 @@
 
 use std::collections::{BTreeMap, HashSet};
 
+use portolan_core::internal::field_numbers::{filter_chain, filter_chain_match, virtual_host};
 use portolan_core::internal::protobuf::repeated;
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, NoReferences, Resource, Snapshot};
 use portolan_references::pieces::{Piece, Pieces, STAND_IN};
 
 use super::member_loss::{CHAINS, MemberKind, hosts_in, name_of_host};
-
-/// `VirtualHost.domains`.
-const DOMAINS: u32 = 2;
-/// `FilterChain.filter_chain_match`.
-const CHAIN_MATCH: u32 = 1;
-/// `FilterChain.name`.
-const CHAIN_NAME: u32 = 7;
-/// `FilterChainMatch.server_names`.
-const SERVER_NAMES: u32 = 11;
 
 #[derive(Debug, PartialEq, Eq, Hash)]
 enum Site {
@@ -83,7 +75,7 @@ fn sites_in(kind: MemberKind, resource: &Resource) -> Vec<Site> {
         }
         MemberKind::Chain if *resource.type_url() == LISTENER => {
             for chain in chains(&body) {
-                let mut names = repeated(chain, CHAIN_NAME);
+                let mut names = repeated(chain, filter_chain::NAME);
                 if !names.any(|name| name.starts_with(STAND_IN.as_bytes())) {
                     sites.extend(sites_of_chain(chain));
                     sites.extend(remainder_of(chain, resource));
@@ -129,7 +121,9 @@ fn members(kind: MemberKind, resource: &Resource, snapshot: &Snapshot) -> Vec<(N
 }
 
 fn domains(host: &[u8]) -> Vec<Site> {
-    repeated(host, DOMAINS).map(named_site).collect()
+    repeated(host, virtual_host::DOMAINS)
+        .map(named_site)
+        .collect()
 }
 
 fn named_site(name: &[u8]) -> Site {
@@ -143,12 +137,15 @@ fn chains(listener: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn encoded_match(chain: &[u8]) -> &[u8] {
-    repeated(chain, CHAIN_MATCH).last().unwrap_or_default()
+    repeated(chain, filter_chain::FILTER_CHAIN_MATCH)
+        .last()
+        .unwrap_or_default()
 }
 
 fn sites_of_chain(chain: &[u8]) -> Vec<Site> {
     let matchers = encoded_match(chain);
-    let mut sites = Vec::from_iter(repeated(matchers, SERVER_NAMES).map(named_site));
+    let mut sites =
+        Vec::from_iter(repeated(matchers, filter_chain_match::SERVER_NAMES).map(named_site));
     if sites.is_empty() && !matchers.is_empty() {
         sites.push(Site::Match(matchers.to_vec()));
     }

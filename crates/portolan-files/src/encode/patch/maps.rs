@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use portolan_core::internal::field_numbers::value;
 use portolan_core::internal::protobuf::{self, Value};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
@@ -16,10 +17,6 @@ use crate::tree::Node;
 /// The fields of the message for an entry of a map.
 const KEY: u32 = 1;
 const VALUE: u32 = 2;
-
-/// The members of `google.protobuf.Value` that have content.
-const STRUCT_VALUE: u32 = 5;
-const LIST_VALUE: u32 = 6;
 
 /// The key of an entry, in the order of prost's `BTreeMap`. Envoy's API has no negative keys.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -120,15 +117,15 @@ impl Encoder<'_> {
         node: &Node<'_>,
         out: &mut Vec<u8>,
     ) {
-        if !present.message(LIST_VALUE).is_empty() {
+        if !present.message(value::LIST_VALUE).is_empty() {
             return self.problems.error(node.at, LIST_HAS_ENTRIES.to_owned());
         }
-        let object = present.message(STRUCT_VALUE);
+        let object = present.message(value::STRUCT_VALUE);
         if node.is_object() {
             let start = out.len();
             let of_object = Schema::known("google.protobuf.Struct");
             self.patch(&of_object, label, &object, node, out);
-            delimit(STRUCT_VALUE, start, out);
+            delimit(value::STRUCT_VALUE, start, out);
         } else if object.is_empty() {
             self.message(message, label, node, out);
         } else {

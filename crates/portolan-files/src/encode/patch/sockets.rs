@@ -1,5 +1,8 @@
 //! The layers of a transport socket that a patch must not drop by naming another `@type`.
 
+use portolan_core::internal::field_numbers::{
+    common_tls_context, transport_socket, upstream_tls_context,
+};
 use portolan_core::internal::protobuf;
 
 use super::any::{VALUE, type_name, type_url};
@@ -10,17 +13,23 @@ const SOCKETS: &str = "envoy.extensions.transport_sockets.";
 /// The packages of the sockets that encrypt.
 const WITH_TLS: [&str; 3] = ["tls.", "quic.", "starttls."];
 
-/// `TransportSocket.typed_config`.
-const TYPED_CONFIG: u32 = 3;
-
 /// The fields of a `CommonTlsContext` with which it verifies the peer: an inline context, SDS, both, and two kinds of provider.
-const VALIDATION: [u32; 5] = [3, 7, 8, 10, 12];
+const VALIDATION: [u32; 5] = [
+    common_tls_context::VALIDATION_CONTEXT,
+    common_tls_context::VALIDATION_CONTEXT_SDS_SECRET_CONFIG,
+    common_tls_context::COMBINED_VALIDATION_CONTEXT,
+    common_tls_context::VALIDATION_CONTEXT_CERTIFICATE_PROVIDER,
+    common_tls_context::VALIDATION_CONTEXT_CERTIFICATE_PROVIDER_INSTANCE,
+];
 
 /// `common_tls_context` in the TLS context of either side.
 const COMMON: u32 = 1;
 
 /// A client's `sni` and `auto_sni_san_validation` together check the name. The first number is a server's `require_client_certificate`.
-const PEER_OPTIONS: [u32; 2] = [2, 7];
+const PEER_OPTIONS: [u32; 2] = [
+    upstream_tls_context::SNI,
+    upstream_tls_context::AUTO_SNI_SAN_VALIDATION,
+];
 
 /// The layers of a socket, including those of the sockets that it wraps.
 #[derive(Default)]
@@ -115,5 +124,5 @@ fn wrapped_config<'b>(schema: &Schema, wrapper: &str, content: &'b [u8]) -> Opti
         .find(wrapper)?
         .get_field_by_name("transport_socket")?;
     let socket = protobuf::repeated(content, field.number()).last()?;
-    protobuf::repeated(socket, TYPED_CONFIG).last()
+    protobuf::repeated(socket, transport_socket::TYPED_CONFIG).last()
 }

@@ -15,15 +15,13 @@ mod narrowed;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_core::internal::field_numbers::secret;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, RUNTIME, SECRET};
 use portolan_core::{Reference, Resource, Snapshot};
 
 use self::narrowed::narrowed;
 use super::{DECIDING, NEW, OLD, Piece, Pieces, ReadMode, decides, divided};
 use crate::wire;
-
-/// `Secret.validation_context`.
-const CONTEXT: u32 = 4;
 
 /// The search starts at the users in the held configuration, and [`Pieces`] finds users only on its new side.
 const HELD: usize = NEW;
@@ -32,7 +30,10 @@ const NEWEST: usize = OLD;
 /// Whether a secret is a trust bundle, and so contains nothing confidential.
 #[must_use]
 pub fn is_validation_context(secret: &Resource) -> bool {
-    matches!(wire::get_bytes(&secret.body(), CONTEXT), Ok(Some(_)))
+    matches!(
+        wire::get_bytes(&secret.body(), secret::VALIDATION_CONTEXT),
+        Ok(Some(_))
+    )
 }
 
 /// The difference between a held configuration and the newest one, as far as it concerns trust bundles.
@@ -72,8 +73,8 @@ impl<'a> HeldTrust<'a> {
         if held_body == newest_body {
             return None;
         }
-        let held_context = wire::get_bytes(&held_body, CONTEXT).ok()??;
-        let newest_context = wire::get_bytes(&newest_body, CONTEXT).ok()??;
+        let held_context = wire::get_bytes(&held_body, secret::VALIDATION_CONTEXT).ok()??;
+        let newest_context = wire::get_bytes(&newest_body, secret::VALIDATION_CONTEXT).ok()??;
         let common = narrowed(held_context, newest_context);
         // Narrowing also sorts the fields and the certificates, so only narrowed contexts can be compared.
         let only_revokes = common == narrowed(newest_context, newest_context);
@@ -83,8 +84,8 @@ impl<'a> HeldTrust<'a> {
         let cause = self.harmful_change(&Piece::whole(&SECRET, newest.name()))?;
         let mut body = held_body.to_vec();
         if common != narrowed(held_context, held_context) {
-            (body, _) = wire::take(&held_body, &[CONTEXT])?;
-            wire::put_bytes(CONTEXT, &common.message, &mut body);
+            (body, _) = wire::take(&held_body, &[secret::VALIDATION_CONTEXT])?;
+            wire::put_bytes(secret::VALIDATION_CONTEXT, &common.message, &mut body);
         }
         Some(NarrowedTrust {
             secret: divided::join(&body, &BTreeMap::new(), newest),

@@ -2,37 +2,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_core::internal::field_numbers::{
+    any, data_source, spiffe_validator, trust_domain, typed_extension_config, validation_context,
+};
 use portolan_core::internal::protobuf;
 
 use crate::wire;
 
-/// The fields of a `CertificateValidationContext`.
-const TRUSTED_CA: u32 = 1;
-const CUSTOM_VALIDATOR: u32 = 12;
-/// `crl`, and `only_verify_leaf_cert_crl`, which determines the lists that it must contain.
-const REVOCATION_FIELDS: [u32; 2] = [7, 14];
-/// `allow_expired_certificate` and `trust_chain_verification`, which are strictest without a value.
-const PERMISSIONS: [u32; 2] = [8, 10];
+/// The second field determines the lists that the first must contain.
+const REVOCATION_FIELDS: [u32; 2] = [
+    validation_context::CRL,
+    validation_context::ONLY_VERIFY_LEAF_CERT_CRL,
+];
+/// These fields are strictest without a value.
+const PERMISSIONS: [u32; 2] = [
+    validation_context::ALLOW_EXPIRED_CERTIFICATE,
+    validation_context::TRUST_CHAIN_VERIFICATION,
+];
 /// The hashes of certificates and of public keys. A peer must match one entry of either list.
-const PINS: [u32; 2] = [2, 3];
+const PINS: [u32; 2] = [
+    validation_context::VERIFY_CERTIFICATE_HASH,
+    validation_context::VERIFY_CERTIFICATE_SPKI,
+];
 /// The same for the matchers of names, with and without a type.
-const NAMES: [u32; 2] = [9, 15];
+const NAMES: [u32; 2] = [
+    validation_context::MATCH_SUBJECT_ALT_NAMES,
+    validation_context::MATCH_TYPED_SUBJECT_ALT_NAMES,
+];
 
 /// Stands in for an empty list of names or pins, which would admit each peer. No certificate has this hash.
 const NO_HASH: &[u8; 64] = &[b'0'; 64];
 
-/// `TypedExtensionConfig.typed_config`, and the fields of its `Any`.
-const TYPED_CONFIG: u32 = 2;
-const ANY_TYPE: u32 = 1;
-const ANY_VALUE: u32 = 2;
 const SPIFFE: &str = "/envoy.extensions.transport_sockets.tls.v3.SPIFFECertValidatorConfig";
-const TRUST_DOMAINS: u32 = 1;
-/// `TrustDomain.trust_bundle`.
-const DOMAIN_BUNDLE: u32 = 2;
-
-/// The inline fields of a `DataSource`.
-const INLINE_BYTES: u32 = 2;
-const INLINE_STRING: u32 = 3;
 
 /// Stands in for an empty bundle, with which Envoy would not verify peers at all. Nobody has the key of this authority: the x of its
 /// public point is the first valid one after the SHA-256 hash of its name.
@@ -62,16 +63,22 @@ pub(super) fn narrowed(held: &[u8], newest: &[u8]) -> Narrowed {
     let mut has_authority = true;
     let mut fields = fields_of(held);
     let newest_fields = fields_of(newest);
-    if let Some([held, newest]) = both([held, newest], TRUSTED_CA)
+    if let Some([held, newest]) = both([held, newest], validation_context::TRUSTED_CA)
         && let Some(common) = common_authorities(held, newest)
     {
-        fields.insert(TRUSTED_CA, field(TRUSTED_CA, &common.message));
+        fields.insert(
+            validation_context::TRUSTED_CA,
+            field(validation_context::TRUSTED_CA, &common.message),
+        );
         has_authority = common.has_authority;
     }
-    if let Some([held, newest]) = both([held, newest], CUSTOM_VALIDATOR)
+    if let Some([held, newest]) = both([held, newest], validation_context::CUSTOM_VALIDATOR_CONFIG)
         && let Some(common) = common_trust_domains(held, newest)
     {
-        fields.insert(CUSTOM_VALIDATOR, field(CUSTOM_VALIDATOR, &common.message));
+        fields.insert(
+            validation_context::CUSTOM_VALIDATOR_CONFIG,
+            field(validation_context::CUSTOM_VALIDATOR_CONFIG, &common.message),
+        );
         has_authority = common.has_authority;
     }
     if newest_fields.contains_key(&REVOCATION_FIELDS[0]) {
@@ -136,17 +143,18 @@ fn common_peers<'a>(held: &'a [u8], newest: &'a [u8], numbers: [u32; 2]) -> Opti
 
 /// Narrows the trust domains of a SPIFFE validator. `None` for any other validator.
 fn common_trust_domains(held: &[u8], newest: &[u8]) -> Option<Narrowed> {
-    let configs = both([held, newest], TYPED_CONFIG)?;
+    let configs = both([held, newest], typed_extension_config::TYPED_CONFIG)?;
     let is_spiffe =
-        |any: &&[u8]| wire::get_text(any, ANY_TYPE).is_ok_and(|url| url.ends_with(SPIFFE));
+        |any: &&[u8]| wire::get_text(any, any::TYPE_URL).is_ok_and(|url| url.ends_with(SPIFFE));
     if !configs.iter().all(is_spiffe) {
         return None;
     }
-    let [held_validator, newest_validator] = both(configs, ANY_VALUE)?;
-    let (mut validator, held_domains) = wire::take(held_validator, &[TRUST_DOMAINS])?;
+    let [held_validator, newest_validator] = both(configs, any::VALUE)?;
+    let (mut validator, held_domains) =
+        wire::take(held_validator, &[spiffe_validator::TRUST_DOMAINS])?;
     let mut newest_domains = BTreeMap::new();
-    for domain in protobuf::repeated(newest_validator, TRUST_DOMAINS) {
-        let (settings, bundles) = wire::take(domain, &[DOMAIN_BUNDLE])?;
+    for domain in protobuf::repeated(newest_validator, spiffe_validator::TRUST_DOMAINS) {
+        let (settings, bundles) = wire::take(domain, &[trust_domain::TRUST_BUNDLE])?;
         newest_domains.insert(settings, *bundles.last()?);
     }
     if held_domains.is_empty() || newest_domains.is_empty() {
@@ -154,7 +162,7 @@ fn common_trust_domains(held: &[u8], newest: &[u8]) -> Option<Narrowed> {
     }
     let mut has_authority = false;
     for domain in held_domains {
-        let (mut settings, bundles) = wire::take(domain, &[DOMAIN_BUNDLE])?;
+        let (mut settings, bundles) = wire::take(domain, &[trust_domain::TRUST_BUNDLE])?;
         let held_bundle = *bundles.last()?;
         let common = match newest_domains.get(&settings) {
             Some(newest_bundle) => common_authorities(held_bundle, newest_bundle),
@@ -164,12 +172,12 @@ fn common_trust_domains(held: &[u8], newest: &[u8]) -> Option<Narrowed> {
         let source = common
             .as_ref()
             .map_or(held_bundle, |common| &common.message);
-        wire::put_bytes(DOMAIN_BUNDLE, source, &mut settings);
-        wire::put_bytes(TRUST_DOMAINS, &settings, &mut validator);
+        wire::put_bytes(trust_domain::TRUST_BUNDLE, source, &mut settings);
+        wire::put_bytes(spiffe_validator::TRUST_DOMAINS, &settings, &mut validator);
     }
-    let any = with_field(configs[0], ANY_VALUE, &validator)?;
+    let any = with_field(configs[0], any::VALUE, &validator)?;
     Some(Narrowed {
-        message: with_field(held, TYPED_CONFIG, &any)?,
+        message: with_field(held, typed_extension_config::TYPED_CONFIG, &any)?,
         has_authority,
     })
 }
@@ -197,7 +205,7 @@ fn bundle(authorities: Vec<&str>, revocation_lists: Vec<&str>) -> Narrowed {
         text.push('\n');
     }
     Narrowed {
-        message: field(INLINE_STRING, text.as_bytes()),
+        message: field(data_source::INLINE_STRING, text.as_bytes()),
         has_authority,
     }
 }
@@ -213,7 +221,10 @@ impl<'a> Pem<'a> {
     fn of(source: &'a [u8]) -> Option<Self> {
         const END: &str = "-----END ";
         const DASHES: &str = "-----";
-        let (_, inline) = wire::take(source, &[INLINE_BYTES, INLINE_STRING])?;
+        let (_, inline) = wire::take(
+            source,
+            &[data_source::INLINE_BYTES, data_source::INLINE_STRING],
+        )?;
         let mut pem = Self {
             authorities: BTreeMap::new(),
             revocation_lists: Vec::new(),

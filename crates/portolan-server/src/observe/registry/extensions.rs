@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::SystemTime;
 
 use foldhash::quality::RandomState;
+use portolan_core::internal::field_numbers::{extension, node};
 use portolan_core::internal::lock;
 use portolan_core::internal::protobuf::{self, Wire};
 
@@ -20,11 +21,6 @@ const MAX_LISTS: usize = 64;
 /// The limits of a list. Envoy 1.40 has about 350 types with 25 kB.
 const MAX_TYPES: usize = 4096;
 const MAX_BYTES: usize = 256 * 1024;
-
-/// The numbers of `Node.extensions`, `Extension.disabled` and `Extension.type_urls`.
-const EXTENSIONS: u32 = 9;
-const DISABLED: u32 = 5;
-const TYPE_URLS: u32 = 6;
 
 /// The types of the configurations of a client's extensions.
 #[doc(hidden)]
@@ -165,11 +161,11 @@ impl Census {
 /// The types of the enabled extensions in an encoded node. Envoy writes their full names, without the prefix of a URL.
 fn type_names(node: &[u8]) -> impl Iterator<Item = &[u8]> {
     let is_enabled = |extension: &&[u8]| {
-        let disabled = protobuf::last(extension, DISABLED, Wire::Varint);
+        let disabled = protobuf::last(extension, extension::DISABLED, Wire::Varint);
         disabled.is_ok_and(|value| value.and_then(protobuf::Value::varint).unwrap_or(0) == 0)
     };
-    let enabled = protobuf::repeated(node, EXTENSIONS).filter(is_enabled);
-    enabled.flat_map(|extension| protobuf::repeated(extension, TYPE_URLS))
+    let enabled = protobuf::repeated(node, node::EXTENSIONS).filter(is_enabled);
+    enabled.flat_map(|extension| protobuf::repeated(extension, extension::TYPE_URLS))
 }
 
 /// The place of a stream in its cohort.

@@ -2,15 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use portolan_core::internal::field_numbers::{cluster, custom_cluster_type};
 use portolan_core::internal::protobuf::{self, Wire};
 use portolan_core::{Name, Resource, ResourceSet};
 
 use super::StatusRegistry;
-
-/// The fields `type` and `cluster_type` of a `Cluster`, and `name` in the latter.
-const TYPE: u32 = 2;
-const CLUSTER_TYPE: u32 = 38;
-const EXTENSION_NAME: u32 = 1;
 
 const ORIGINAL_DST: u64 = 4;
 const ORIGINAL_DST_EXTENSION: &[u8] = b"envoy.cluster.original_dst";
@@ -40,11 +36,12 @@ impl StatusRegistry {
 
 fn is_original_dst(cluster: &Resource) -> bool {
     let body = cluster.body();
-    if let Ok(Some(kind)) = protobuf::last(&body, TYPE, Wire::Varint) {
+    if let Ok(Some(kind)) = protobuf::last(&body, cluster::TYPE, Wire::Varint) {
         return kind.varint() == Some(ORIGINAL_DST);
     }
-    let extension = protobuf::repeated(&body, CLUSTER_TYPE).last();
-    let name = extension.and_then(|extension| protobuf::repeated(extension, EXTENSION_NAME).last());
+    let extension = protobuf::repeated(&body, cluster::CLUSTER_TYPE).last();
+    let name = extension
+        .and_then(|extension| protobuf::repeated(extension, custom_cluster_type::NAME).last());
     name == Some(ORIGINAL_DST_EXTENSION)
 }
 

@@ -4,6 +4,7 @@
 //! among them the certificate of the service `api`. When that certificate is renewed, `api-2` must not get the key. It does get new
 //! endpoints and new roots, because the error may as well be a typo in a workload that still runs.
 
+use portolan_core::internal::field_numbers::secret;
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, Snapshot, without_secrets};
@@ -14,9 +15,6 @@ use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::group_parts::GroupParts;
 use crate::tracked::key_of;
 use crate::tracked::type_set::Types;
-
-/// The field `validation_context` of Envoy's `Secret`. Its other kinds are certificates, ticket keys and generic secrets.
-const VALIDATION_CONTEXT: u32 = 4;
 
 /// Holds each new or changed resource with a private key, if the function of the group has failed.
 pub(crate) fn hold_private_keys(
@@ -48,7 +46,8 @@ pub(crate) fn hold_private_keys(
 fn has_private_key(resource: &Resource) -> bool {
     let body = resource.body();
     if *resource.type_url() == SECRET {
-        let mut contexts = protobuf::repeated(&body, VALIDATION_CONTEXT);
+        // The other kinds of secrets are certificates, ticket keys and generic secrets.
+        let mut contexts = protobuf::repeated(&body, secret::VALIDATION_CONTEXT);
         return resource.is_resource() && contexts.next().is_none();
     }
     // A listener, a cluster or a route configuration can have a key inline.
