@@ -15,19 +15,19 @@ use crate::workspace::Workspace;
 const LAYERS: &[(&str, &[&str])] = &[
     ("portolan-core", &[]),
     ("portolan-types", &[]),
-    ("portolan-references", &["portolan-core"]),
-    ("portolan-engine", &["portolan-core", "portolan-references"]),
+    ("portolan-analysis", &["portolan-core"]),
+    ("portolan-engine", &["portolan-core", "portolan-analysis"]),
     ("portolan-cache", &["portolan-core"]),
     (
         "portolan-resources",
-        &["portolan-core", "portolan-references", "portolan-types"],
+        &["portolan-core", "portolan-analysis", "portolan-types"],
     ),
     (
         "portolan-consistency",
         &[
             "portolan-core",
             "portolan-explain",
-            "portolan-references",
+            "portolan-analysis",
             "portolan-resources",
         ],
     ),
@@ -73,11 +73,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "portolan-translator",
-        &[
-            "portolan-consistency",
-            "portolan-core",
-            "portolan-references",
-        ],
+        &["portolan-consistency", "portolan-core", "portolan-analysis"],
     ),
     (
         "portolan-steering",
@@ -85,7 +81,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "portolan-cache",
             "portolan-core",
             "portolan-files",
-            "portolan-references",
+            "portolan-analysis",
         ],
     ),
     (
@@ -163,18 +159,18 @@ const LEAVES: &[&str] = &[
 /// Packages that use none of the libraries.
 const TOOLS: &[&str] = &["xtask", "xtask-api", "xtask-codegen"];
 
-/// Additional libraries for tests. For example, the tests of `portolan-references` compare its table with the schema in
+/// Additional libraries for tests. For example, the tests of `portolan-analysis` compare its table with the schema in
 /// `portolan-types`.
 const TESTED_WITH: &[(&str, &str)] = &[
     ("portolan-explain", "portolan-files"),
-    ("portolan-explain", "portolan-references"),
+    ("portolan-explain", "portolan-analysis"),
     ("portolan-explain", "portolan-resources"),
-    ("portolan-references", "portolan-types"),
+    ("portolan-analysis", "portolan-types"),
     ("portolan-steering", "portolan-testkit"),
 ];
 
 /// Crates that must work without an async runtime, sockets or a protobuf library, and the crates that provide these.
-const PURE: &[&str] = &["portolan-core", "portolan-engine", "portolan-references"];
+const PURE: &[&str] = &["portolan-core", "portolan-engine", "portolan-analysis"];
 const IMPURE: &[&str] = &["hyper", "prost", "tokio", "tonic"];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_analysis::pieces::Pieces;
+use portolan_analysis::validated_clusters;
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Lookup, Name, Snapshot, TypeUrl};
-use portolan_references::pieces::Pieces;
-use portolan_references::validated_clusters;
 
 use crate::finding::FindingKey;
 use crate::links::identified_by;

@@ -65,5 +65,5 @@ mod typed;
 #[doc(hidden)]
 pub use inner::{bound_addresses, inner_name};
 pub use map_sorter::{MapSortError, MapSorter};
-pub use portolan_references::EnvoyReferences;
+pub use portolan_analysis::EnvoyReferences;
 pub use typed::{AddTyped, TypedResource};

@@ -3,8 +3,8 @@
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use portolan_analysis::EnvoyReferences;
 use portolan_core::{Node, Peer, References};
-use portolan_references::EnvoyReferences;
 
 use crate::clock::Clock;
 use crate::configuration::types::ConfigTypes;

@@ -5,8 +5,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
+use portolan_analysis::pieces::Pieces;
 use portolan_core::{Name, Snapshot};
-use portolan_references::pieces::Pieces;
 
 use super::backends::ReplacedBackends;
 use super::baseline::Baseline;

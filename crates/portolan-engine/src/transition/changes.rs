@@ -3,10 +3,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use portolan_analysis::Moves;
 use portolan_core::{
     Diff, Name, NewReference, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl,
 };
-use portolan_references::Moves;
 
 use super::client_state::ClientState;
 use super::context::Context;

@@ -14,9 +14,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
 
+use portolan_analysis::pieces::{MovingHost, MovingHosts};
 use portolan_core::Name;
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
-use portolan_references::pieces::{MovingHost, MovingHosts};
 
 use super::candidates::Candidates;
 use super::client_state::Status;

@@ -1,10 +1,10 @@
 //! The evaluator as the judge of mixed snapshots, in which some pieces keep their old version.
 
 use fastrand::Rng;
+use portolan_analysis::EnvoyReferences;
+use portolan_analysis::pieces::{DECIDING, Piece, Pieces, STAND_IN};
 use portolan_core::Snapshot;
 use portolan_explain::{Evaluator, HttpRequest};
-use portolan_references::EnvoyReferences;
-use portolan_references::pieces::{DECIDING, Piece, Pieces, STAND_IN};
 use serde_json::{Value, json};
 
 use crate::fixtures::*;

@@ -5,9 +5,9 @@
 //!
 //! Stores omit secrets, so each configuration has a copy of its validation contexts. Nodes never receive that copy itself.
 
+use portolan_analysis::pieces::{HeldTrust, Piece, ReadMode, is_validation_context};
 use portolan_core::well_known::SECRET;
 use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_references::pieces::{HeldTrust, Piece, ReadMode, is_validation_context};
 
 use super::{Config, set_of};
 use crate::settings::Settings;

@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use portolan_analysis::Moves;
+use portolan_analysis::pieces::{Piece, Pieces};
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};
-use portolan_references::Moves;
-use portolan_references::pieces::{Piece, Pieces};
 
 use crate::configuration::set_of;
 

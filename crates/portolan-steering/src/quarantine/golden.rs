@@ -2,11 +2,11 @@
 //!
 //! The numbers were recorded with commit 4790b30b. The generator must therefore not change.
 
+use portolan_analysis::EnvoyReferences;
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
 };
 use portolan_core::{Resource, Snapshot, SnapshotBuilder, TypeUrl};
-use portolan_references::EnvoyReferences;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::{StoredPiece, Units, withhold};

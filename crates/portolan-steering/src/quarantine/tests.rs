@@ -1,9 +1,9 @@
 use std::time::Duration;
 
+use portolan_analysis::EnvoyReferences;
+use portolan_analysis::pieces::Piece;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Snapshot, TypeUrl};
-use portolan_references::EnvoyReferences;
-use portolan_references::pieces::Piece;
 use portolan_resources::{AddTyped, TypedResource, build};
 use portolan_types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use prost::Message;

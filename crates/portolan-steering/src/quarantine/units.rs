@@ -1,7 +1,7 @@
 //! Withholds pieces together with their units, by the rules of [`Pieces::after_nack`].
 
+use portolan_analysis::pieces::{Piece, Pieces};
 use portolan_core::{References, Snapshot};
-use portolan_references::pieces::{Piece, Pieces};
 
 use super::backends::Withholding;
 use super::stored_piece::StoredPiece;

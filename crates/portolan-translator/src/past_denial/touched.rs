@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use portolan_analysis::pieces::{Exposure, Pieces};
 use portolan_core::Name;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
-use portolan_references::pieces::{Exposure, Pieces};
 
 /// The assignments of each cluster that the snapshot changes, or whose requests it may reject, each with the responsible change.
 pub(super) fn assignments(change: &Pieces<'_>) -> BTreeMap<Name, Exposure> {

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use portolan_analysis::pieces::ReadMode;
 use portolan_core::References;
-use portolan_references::pieces::ReadMode;
 
 use crate::consistency::Consistency;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use portolan_analysis::pieces::{Pieces, ReadMode};
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan_core::{Resource, ResourceSet, Snapshot};
-use portolan_references::pieces::{Pieces, ReadMode};
 
 use crate::TypeDiff;
 use crate::deletion_guard::endpoint_loss;

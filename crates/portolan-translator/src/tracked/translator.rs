@@ -1,9 +1,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+use portolan_analysis::pieces::ReadMode;
 use portolan_core::node_hash::group_name;
 use portolan_core::{GroupKey, SnapshotBuilder};
-use portolan_references::pieces::ReadMode;
 
 use super::groups::Root;
 use super::{Assembly, Groups, PartError, Reader, Tables};

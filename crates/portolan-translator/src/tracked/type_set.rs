@@ -2,12 +2,12 @@
 
 use std::ops::BitOr;
 
+use portolan_analysis::pieces::DECIDING;
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
     SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
 };
-use portolan_references::pieces::DECIDING;
 
 use crate::endpoint_list::ENDPOINT_LIST;
 

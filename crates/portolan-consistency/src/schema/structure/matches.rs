@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use portolan_analysis::pieces::{ChainMatch, Claim};
 use portolan_core::internal::text::abbreviate;
-use portolan_references::pieces::{ChainMatch, Claim};
 
 use super::body::{Body, Field};
 use super::reporter::Reporter;

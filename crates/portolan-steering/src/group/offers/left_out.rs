@@ -4,8 +4,8 @@
 //! listener, so it votes to leave the listener out. Then a running Envoy reconnects, which still serves with the earlier version. A
 //! response without the listener would delete it. This Envoy therefore gets the invalid listener, NACKs it, and keeps running.
 
+use portolan_analysis::pieces::Piece;
 use portolan_core::Snapshot;
-use portolan_references::pieces::Piece;
 
 use crate::archive::Archive;
 use crate::configuration::{ConfigId, set_of};

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
+use portolan_analysis::pieces::Piece;
 use portolan_core::internal::ReportedVersions;
 use portolan_core::{Resource, ResourceSet, TypeUrl};
-use portolan_references::pieces::Piece;
 
 use crate::archive::Archive;
 

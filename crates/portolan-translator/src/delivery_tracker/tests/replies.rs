@@ -1,8 +1,8 @@
 //! The reply of one node to the result of a part, after a sequence of events of its stream.
 
+use portolan_analysis::pieces::Piece;
 use portolan_core::well_known::ROUTE;
 use portolan_core::{Blame, DeliveryRecord, RejectedResource, Resource, Snapshot, WaitingHost};
-use portolan_references::pieces::Piece;
 
 use super::*;
 use crate::delivery_tracker::CountedNacks;

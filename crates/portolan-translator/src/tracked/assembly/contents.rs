@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use portolan_analysis::pieces::Piece;
 use portolan_core::{Lookup, Pool, Resource, Snapshot, SnapshotBuilder};
-use portolan_references::pieces::Piece;
 
 use crate::tracked::graph::run::is_same;
 use crate::tracked::{Key, key_of};

@@ -7,10 +7,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use portolan_analysis::pieces::{Piece, Pieces};
 use portolan_core::internal::lock;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Generation, Name, NoReferences, Snapshot, ValueId};
-use portolan_references::pieces::{Piece, Pieces};
 
 use super::contents::entry;
 use crate::delivery_tracker::{Culprit, Window};

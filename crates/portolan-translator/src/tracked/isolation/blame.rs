@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use portolan_analysis::pieces::{Piece, Pieces, ReadMode};
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
-use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
 use super::holds::Holds;
 use crate::tracked::assembly::contents::entry;

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_analysis::pieces::{Piece, PieceChange, Pieces, ReadMode};
 use portolan_core::Snapshot;
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_references::pieces::{Piece, PieceChange, Pieces, ReadMode};
 
 use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::inclusions::Inclusions;

@@ -4,11 +4,11 @@
 //! among them the certificate of the service `api`. When that certificate is renewed, `api-2` must not get the key. It does get new
 //! endpoints and new roots, because the error may as well be a typo in a workload that still runs.
 
+use portolan_analysis::pieces::Piece;
 use portolan_core::internal::field_numbers::secret;
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, Snapshot, without_secrets};
-use portolan_references::pieces::Piece;
 
 use super::holds::Holds;
 use crate::tracked::assembly::contents::entry;

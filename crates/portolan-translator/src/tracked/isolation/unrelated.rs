@@ -8,9 +8,9 @@
 //! unrelated if the new values pass [`is_unrelated_value`], the route configuration passes [`is_unrelated_replacement`], and its clusters
 //! pass [`have_unrelated_targets`]. While the function of the group fails, each edit of a route configuration is related.
 
+use portolan_analysis::pieces::{Piece, Pieces, ReadMode};
 use portolan_core::well_known::ROUTE;
 use portolan_core::{Resource, Snapshot};
-use portolan_references::pieces::{Piece, Pieces, ReadMode};
 
 use super::holds::Holds;
 use crate::tracked::assembly::contents::target_exists;

@@ -1,0 +1,372 @@
+//! Selects a virtual host or a filter chain as Envoy does.
+//!
+//! Envoy narrows the chains of a listener by destination, then by server name, then by the other matchers, and never goes back
+//! (`FilterChainManagerImpl::findFilterChain`). A virtual host is the special case with only a name.
+//!
+//! For example, the hosts `a.example`, `*.example` and `*` make three claims. `select` gives `b.example` to the second one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portolan_core::internal::protobuf;
+use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
+
+use super::chain_match::ChainMatch;
+use super::divided::Member;
+use super::{Piece, Pieces};
+use crate::references::schema::chain_match::TRANSPORT_PROTOCOL;
+use crate::references::schema::{DEFAULT_CHAIN, DOMAINS};
+use crate::wire;
+
+/// With more combinations of a prefix and a suffix wildcard than this, a resource whose claims change waits as a whole.
+const MAX_PAIRS: usize = 10_000;
+
+/// Limits the combinations of one filter chain. A chain with more can collide with another one unnoticed.
+const MAX_COMBINATIONS: usize = 256;
+
+/// The `detail` of the default filter chain. It is no valid encoding.
+pub(super) const DEFAULT_DETAIL: &[u8] = &[0xff];
+
+/// The requests that a member selects, unless another claim is more specific. A claim with two owners is invalid.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    pub(super) destination: Destination,
+    /// A domain or a server name in lower case. `*` for a chain without server names.
+    pub(super) name: Vec<u8>,
+    /// The other encoded matchers.
+    pub(super) detail: Vec<u8>,
+}
+
+/// The encoded matchers of a destination. Both are empty for a virtual host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Destination {
+    pub(super) port: Vec<u8>,
+    pub(super) ranges: Vec<u8>,
+}
+
+/// The owners of one name by the details of their claims.
+pub(super) type Bucket = BTreeMap<Vec<u8>, BTreeSet<Piece>>;
+
+/// The result of matching the name of a request.
+pub(super) struct Selection<'a> {
+    /// The name or wildcard that matches best.
+    pub(super) name: Option<&'a [u8]>,
+    /// The claims among which the other matchers choose.
+    pub(super) bucket: Bucket,
+}
+
+/// The claims of the members of one resource.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Claims(BTreeMap<Destination, BTreeMap<Vec<u8>, Bucket>>);
+
+impl Pieces<'_> {
+    /// The claims of the members of a resource, without placeholders.
+    pub(super) fn claims(&self, side: usize, resource: &Piece) -> Claims {
+        self.claims_if(side, resource, |name| !self.is_placeholder(name))
+    }
+
+    pub(super) fn claims_if(
+        &self,
+        side: usize,
+        resource: &Piece,
+        counts: impl Fn(&str) -> bool,
+    ) -> Claims {
+        let versions = self.divided(resource);
+        let inline = versions[side].members.keys().filter(|name| counts(name));
+        let mut owners: Vec<_> = inline.map(|name| resource.with_member(name)).collect();
+        if resource.type_url == ROUTE {
+            let discovered = self.selected(side, &VIRTUAL_HOST, &format!("{}/", resource.name));
+            owners.extend(discovered.into_iter().map(Piece::of));
+        }
+        let mut claims = Claims::default();
+        for owner in &owners {
+            let own = self.claims_of(side, owner);
+            for claim in &own {
+                claims.add(claim, owner);
+            }
+        }
+        claims
+    }
+
+    /// The claims of a member, which can be a discovered virtual host.
+    pub(super) fn claims_of(&self, side: usize, piece: &Piece) -> Vec<Claim> {
+        let Some(name) = &piece.member else {
+            let host = self.resource(side, piece);
+            return host.map(|host| of_host(&host.body())).unwrap_or_default();
+        };
+        let read = |member: &Member| {
+            if piece.type_url == LISTENER {
+                of_chain(member)
+            } else {
+                of_host(&member.body)
+            }
+        };
+        let versions = self.divided(piece);
+        let members = versions[side].members.get(name).into_iter().flatten();
+        members.flat_map(read).collect()
+    }
+
+    pub(super) fn has_rest_field(&self, listener: &Piece, number: u32) -> bool {
+        let versions = self.divided(listener);
+        let mut rests = versions.iter().flat_map(|side| &side.rest);
+        listener.type_url == LISTENER
+            && rests.any(|rest| protobuf::repeated(rest, number).count() > 0)
+    }
+}
+
+impl Claim {
+    /// Whether clients accept a placeholder with this claim. The claim itself can be the mistake of its owner.
+    pub(super) fn is_valid_in(&self, owner: &Piece) -> bool {
+        let plain = match (&self.name[..], owner.type_url == LISTENER) {
+            (b"*", _) => return self.detail != DEFAULT_DETAIL,
+            ([b'*', b'.', plain @ ..], true) => plain,
+            ([b'*', plain @ ..] | [plain @ .., b'*'], false) | (plain, _) => plain,
+        };
+        !plain.is_empty()
+            && plain
+                .iter()
+                .all(|byte| byte.is_ascii_graphic() && *byte != b'*')
+    }
+}
+
+impl Claims {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn has_destination(&self, destination: &Destination) -> bool {
+        self.0.contains_key(destination)
+    }
+
+    pub(super) fn has_other_destination(&self, destination: &Destination) -> bool {
+        self.0.keys().any(|other| other != destination)
+    }
+
+    pub(super) fn add(&mut self, claim: &Claim, owner: &Piece) {
+        let names = self.0.entry(claim.destination.clone()).or_default();
+        let bucket = names.entry(claim.name.clone()).or_default();
+        let owners = bucket.entry(claim.detail.clone()).or_default();
+        owners.insert(owner.clone());
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Claim, &BTreeSet<Piece>)> {
+        let names = self.0.iter();
+        let names = names
+            .flat_map(|(destination, names)| names.iter().map(move |entry| (destination, entry)));
+        names.flat_map(|(destination, (name, bucket))| {
+            bucket.iter().map(|(detail, owners)| {
+                let claim = Claim {
+                    destination: destination.clone(),
+                    name: name.clone(),
+                    detail: detail.clone(),
+                };
+                (claim, owners)
+            })
+        })
+    }
+
+    /// Each claim with its combinations, which have one value of each list. Envoy rejects two chains that share a combination.
+    pub(super) fn with_combinations(&self) -> Vec<(Claim, Vec<Claim>)> {
+        let mut claim_counts = BTreeMap::<_, usize>::new();
+        for owner in self.iter().flat_map(|(_, owners)| owners) {
+            *claim_counts.entry(owner).or_default() += 1;
+        }
+        let mut all = Vec::new();
+        for (claim, owners) in self.iter() {
+            // The claims of a chain share its limit.
+            let shares = owners.iter().map(|owner| claim_counts[owner]).max();
+            let max = MAX_COMBINATIONS / shares.unwrap_or(1);
+            let combinations = ChainMatch::of_claim(&claim).claims(max);
+            all.push((claim, combinations));
+        }
+        all
+    }
+
+    /// The [combinations](Self::with_combinations) of all claims, with the same owners.
+    pub(super) fn combinations(&self) -> Self {
+        let mut all = Self::default();
+        for (claim, combinations) in self.with_combinations() {
+            for owner in self.owners(&claim).into_iter().flatten() {
+                for combination in &combinations {
+                    all.add(combination, owner);
+                }
+            }
+        }
+        all
+    }
+
+    pub(super) fn owners(&self, claim: &Claim) -> Option<&BTreeSet<Piece>> {
+        self.bucket(&claim.destination, &claim.name)?
+            .get(&claim.detail)
+    }
+
+    pub(super) fn bucket(&self, destination: &Destination, name: &[u8]) -> Option<&Bucket> {
+        self.0.get(destination)?.get(name)
+    }
+
+    /// Selects the claims for a request with this domain or server name.
+    ///
+    /// Envoy prefers the exact name, then the longest suffix, then the longest prefix, then `*` (`RouteMatcher::findVirtualHost`). A
+    /// wildcard is never empty.
+    pub(super) fn select(&self, destination: &Destination, request: &[u8]) -> Selection<'_> {
+        let suffixes = (1..request.len()).map(|at| [b"*", &request[at..]].concat());
+        let prefixes = (0..request.len()).rev();
+        let prefixes = prefixes.map(|at| [&request[..at], b"*"].concat());
+        let mut patterns = [request.to_vec()]
+            .into_iter()
+            .chain(suffixes)
+            .chain(prefixes);
+        let best = patterns.find_map(|pattern| self.0.get(destination)?.get_key_value(&pattern));
+        let mut bucket = best.map(|(_, bucket)| bucket.clone()).unwrap_or_default();
+        let name = best.map(|(name, _)| &name[..]);
+        // Only TLS has server names, so this matcher rejects no connection that has one.
+        let mut tls = Vec::new();
+        wire::put_bytes(TRANSPORT_PROTOCOL.1, b"tls", &mut tls);
+        let takes_all =
+            bucket.contains_key(&b""[..]) || (bucket.contains_key(&tls) && name != Some(&b"*"[..]));
+        // The other matchers can reject the connection, and Envoy then selects the default chain
+        // (`FilterChainManagerImpl::findFilterChain`).
+        if !takes_all && let Some(owners) = self.owners(&default_claim()) {
+            bucket.insert(DEFAULT_DETAIL.to_vec(), owners.clone());
+        }
+        Selection { name, bucket }
+    }
+}
+
+/// The destinations that only one of two sets of claims has, sorted.
+pub(super) struct MovedDestinations<'a>(Vec<&'a Destination>);
+
+impl<'a> MovedDestinations<'a> {
+    pub(super) fn between(first: &'a Claims, second: &'a Claims) -> Self {
+        let first = BTreeSet::from_iter(first.0.keys());
+        let second = BTreeSet::from_iter(second.0.keys());
+        Self(first.symmetric_difference(&second).copied().collect())
+    }
+
+    /// Whether one of them can take connections from this destination. A destination with a port only competes with those of its port.
+    pub(super) fn has_rival_of(&self, destination: &Destination) -> bool {
+        let start = self
+            .0
+            .partition_point(|other| other.port < destination.port);
+        let first_other = self.0[start..].iter().find(|other| **other != destination);
+        first_other
+            .is_some_and(|other| destination.port.is_empty() || other.port == destination.port)
+    }
+}
+
+/// The claim of the default filter chain. No request has its name.
+pub(super) fn default_claim() -> Claim {
+    Claim {
+        detail: DEFAULT_DETAIL.to_vec(),
+        ..Claim::default()
+    }
+}
+
+fn of_host(host: &[u8]) -> Vec<Claim> {
+    let claim = |domain: &[u8]| Claim {
+        name: domain.to_ascii_lowercase(),
+        ..Claim::default()
+    };
+    protobuf::repeated(host, DOMAINS.1).map(claim).collect()
+}
+
+fn of_chain(chain: &Member) -> Vec<Claim> {
+    if chain.number == DEFAULT_CHAIN.1 {
+        return vec![default_claim()];
+    }
+    // Each list stays whole.
+    ChainMatch::of_chain(&chain.body).claims(0)
+}
+
+/// The owners of the destinations that only one version has.
+pub(super) fn owners_of_moved_destinations(sides: &[Claims; 2]) -> impl Iterator<Item = Piece> {
+    let is_moved = |claim: &Claim| {
+        !sides
+            .iter()
+            .all(|side| side.0.contains_key(&claim.destination))
+    };
+    let claims = sides.iter().flat_map(Claims::iter);
+    let moved = claims.filter(move |(claim, _)| is_moved(claim));
+    moved.flat_map(|(_, owners)| owners.iter().cloned())
+}
+
+/// For each destination, one name for each set of claims that can match together. No valid name contains the byte 0.
+pub(super) fn requests(sides: &[Claims; 2]) -> Option<BTreeMap<&Destination, Vec<Vec<u8>>>> {
+    let mut names_by_destination = BTreeMap::<_, BTreeSet<_>>::new();
+    for (destination, names) in sides.iter().flat_map(|side| &side.0) {
+        names_by_destination
+            .entry(destination)
+            .or_default()
+            .extend(names.keys());
+    }
+    let mut requests = BTreeMap::new();
+    for (destination, names) in names_by_destination {
+        requests.insert(destination, sample_names(&names)?);
+    }
+    Some(requests)
+}
+
+/// Each exact name, and one name for each pair of a prefix and a suffix wildcard. `None` if there are too many pairs.
+fn sample_names(names: &BTreeSet<&Vec<u8>>) -> Option<Vec<Vec<u8>>> {
+    let mut suffixes: Vec<_> = names
+        .iter()
+        .filter_map(|name| name.strip_prefix(b"*"))
+        .collect();
+    let mut prefixes: Vec<_> = names
+        .iter()
+        .filter_map(|name| name.strip_suffix(b"*"))
+        .collect();
+    if suffixes.len() * prefixes.len() > MAX_PAIRS {
+        return None;
+    }
+    // A request can also match only one kind of wildcard, or none.
+    suffixes.push(b"");
+    prefixes.push(b"");
+    let mut samples = Vec::new();
+    for prefix in &prefixes {
+        for suffix in &suffixes {
+            samples.push([*prefix, b"\0", *suffix].concat());
+        }
+    }
+    for &name in names {
+        if !name.is_empty() && !name.contains(&b'*') {
+            samples.push(name.clone());
+        }
+    }
+    Some(samples)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_destination_has_a_moved_rival_if_its_lists_of_rivals_differ() {
+        let all = [("", ""), ("", "a"), ("1", ""), ("1", "a"), ("2", "a")].map(|(port, ranges)| {
+            Destination {
+                port: port.into(),
+                ranges: ranges.into(),
+            }
+        });
+        let subsets = Vec::from_iter((0..1 << all.len()).map(|bits: u32| {
+            let positions = (0..all.len()).filter(|position| (bits >> position) % 2 == 1);
+            Claims(
+                positions
+                    .map(|position| (all[position].clone(), BTreeMap::new()))
+                    .collect(),
+            )
+        }));
+        for first in &subsets {
+            for second in &subsets {
+                for own in &all {
+                    let is_rival = |other: &&Destination| {
+                        *other != own && (own.port.is_empty() || other.port == own.port)
+                    };
+                    let [before, after] =
+                        [first, second].map(|side| side.0.keys().filter(is_rival));
+                    let moved = MovedDestinations::between(first, second);
+                    assert_eq!(moved.has_rival_of(own), before.ne(after), "{own:?}");
+                }
+            }
+        }
+    }
+}
