@@ -10,7 +10,6 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::http_filter::ConfigType;
 
 use super::address_rules::{AddressOf, resolve_ranges};
-use super::sealed::Sealed;
 
 /// Whether the user has chosen where the address of a client comes from.
 pub(super) fn is_chosen(manager: &HttpConnectionManager) -> bool {

@@ -8,8 +8,6 @@ use portolan_types::envoy::config::overload::v3::{
 };
 use prost::Message;
 
-use super::sealed::Sealed;
-
 const HEAP: &str = "envoy.resource_monitors.fixed_heap";
 const CONNECTIONS: &str = "envoy.resource_monitors.global_downstream_max_connections";
 

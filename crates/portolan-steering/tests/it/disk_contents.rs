@@ -1,13 +1,12 @@
 //! The groups of a disk store share their equal resources and virtual hosts.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, SECRET};
 use portolan_core::{Resource, Snapshot, SnapshotWriter};
-use portolan_steering::{DiskStore, HoldCause, Steering};
+use portolan_steering::{HoldCause, Steering};
 use portolan_testkit::fixture;
 use rusqlite::Connection;
 use tempfile::tempdir;

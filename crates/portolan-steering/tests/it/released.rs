@@ -11,8 +11,8 @@ use std::time::Duration;
 use portolan_cache::{SnapshotCache, SnapshotCacheWriter};
 use portolan_core::{Node, NodeId, Peer, Snapshot, SnapshotWriter, Source};
 use portolan_steering::{
-    ConfigId, DecisionStore, DiskStore, EventKind, GroupStatus, MemoryStore, RolloutPlan,
-    SteeredCache, Steering, SteeringBuilder, Step, Until,
+    ConfigId, DecisionStore, EventKind, GroupStatus, MemoryStore, RolloutPlan, SteeredCache,
+    Steering, SteeringBuilder, Step, Until,
 };
 use serde_json::{Map, Value, json};
 use tempfile::tempdir;
