@@ -5,6 +5,9 @@ set -euo pipefail
 repository=$(realpath "$(dirname "$0")/..")
 page=$repository/docs/reference/metrics.md
 mode=${1:-build}
+# The Prometheus exporters for the two versions of `metrics` to which Portolan records.
+newer_exporter=0.19
+older_exporter=0.18
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -30,16 +33,11 @@ versions() {
     done | xargs
 }
 
-# The version of the exporter that the page names for a feature.
-exporter_for() {
-    grep -F "| \`$1\` |" "$page" | grep -oE 'metrics-exporter-prometheus. [0-9.]+' | grep -oE '[0-9.]+$'
-}
-
 # Runs the program of the page, and one that uses the store beside its own SQLite. `extra_check` is the part of `bundled-full` that
-# makes rusqlite stricter. Usage: run NAME FEATURE RUSQLITE
+# makes rusqlite stricter. Usage: run NAME EXPORTER RUSQLITE
 run() {
-    new_package "$1" "admin,store,$2"
-    cargo add --quiet "metrics-exporter-prometheus@$(exporter_for "$2")" --no-default-features
+    new_package "$1" admin,metrics,store
+    cargo add --quiet "metrics-exporter-prometheus@$2" --no-default-features
     cargo add --quiet tokio --features macros,rt-multi-thread
     cargo add --quiet "$3" --features extra_check
     cargo add --quiet tracing-subscriber --no-default-features --features fmt
@@ -75,18 +73,18 @@ resolve released-rusqlite rusqlite@0.39
 resolve newest-sqlx sqlx --features sqlite
 resolve older-sqlx sqlx@0.8 --features sqlite
 
-# A reader adds the newest exporter, so the page must name it.
+# A reader adds the newest exporter, so Portolan must record to its version of `metrics`.
 new_package newest-exporter metrics
 cargo add --quiet metrics-exporter-prometheus --no-default-features
 newest=$(sed -n 's/^metrics-exporter-prometheus.*version = "\([0-9]*\.[0-9]*\).*/\1/p' Cargo.toml)
-if [[ $newest != "$(exporter_for metrics-0-25)" ]]; then
-    echo "docs/reference/metrics.md names no feature for the newest exporter, $newest" >&2
+if [[ $newest != "$newer_exporter" ]]; then
+    echo "the newest exporter is $newest; see RELEASING.md" >&2
     exit 1
 fi
 
 if [[ $mode == build ]]; then
-    run newest metrics-0-25 rusqlite
-    run oldest metrics rusqlite@0.32
+    run newest "$newer_exporter" rusqlite
+    run oldest "$older_exporter" rusqlite@0.32
     diff "$work/newest.series" "$work/oldest.series"
     # Only the SQLite of the oldest one has the WAL fault.
     [[ $(cd "$work" && grep -l 'can corrupt a store' newest.log oldest.log) == oldest.log ]]

@@ -1,9 +1,8 @@
 //! The macros of the `metrics` facade, for each of its supported versions.
 //!
 //! Each version of the facade has a global recorder of its own, and an exporter installs only one of them. So all crates record through
-//! this module. A macro of the facade itself would reach only version 0.24.
+//! this module. A macro of the facade itself would reach only version 0.25.
 
-#[cfg(feature = "metrics-0-25")]
 mod both_versions;
 
 pub use metrics as facade;
@@ -18,11 +17,7 @@ pub use crate::{
 
 /// Calls a function with a recorder that passes everything on to the installed ones.
 pub fn with_recorder<T>(record: impl FnOnce(&dyn Recorder) -> T) -> T {
-    metrics::with_recorder(|recorder| {
-        #[cfg(feature = "metrics-0-25")]
-        let recorder = &both_versions::BothVersions(recorder);
-        record(recorder)
-    })
+    metrics::with_recorder(|recorder| record(&both_versions::BothVersions(recorder)))
 }
 
 /// Runs a macro of the facade with the recorder of [`with_recorder`].

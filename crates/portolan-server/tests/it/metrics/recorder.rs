@@ -94,19 +94,21 @@ impl Recorder for MemoryRecorder {
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         let mut series = self.0.lock().unwrap();
-        Counter::from_arc(Arc::clone(
+        Counter::from_arc(Arc::<AtomicU64>::clone(
             series.counters.entry(rendered(key)).or_default(),
         ))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let mut series = self.0.lock().unwrap();
-        Gauge::from_arc(Arc::clone(series.gauges.entry(rendered(key)).or_default()))
+        Gauge::from_arc(Arc::<AtomicU64>::clone(
+            series.gauges.entry(rendered(key)).or_default(),
+        ))
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
         let mut series = self.0.lock().unwrap();
-        Histogram::from_arc(Arc::clone(
+        Histogram::from_arc(Arc::<Samples>::clone(
             series.histograms.entry(rendered(key)).or_default(),
         ))
     }
