@@ -5,12 +5,11 @@ use anyhow::Result;
 use crate::clients::{JUNCTION, TONIC_CANARY};
 use crate::docs::PUBLISHED;
 use crate::lint::OTHER_WORKSPACES;
-use crate::other_dependencies::OTHER_TONIC;
 use crate::workspace::{Workspace, succeed};
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let directories = PUBLISHED.into_iter().chain(OTHER_WORKSPACES);
-    for directory in directories.chain([JUNCTION, OTHER_TONIC, TONIC_CANARY]) {
+    for directory in directories.chain([JUNCTION, TONIC_CANARY]) {
         succeed(
             workspace
                 .cargo(["fmt", "--check"])

@@ -7,12 +7,11 @@ use anyhow::{Context, Result, ensure};
 use crate::workspace::Workspace;
 
 const MANIFESTS: [&str; 2] = ["Cargo.toml", "adapters/Cargo.toml"];
-const LOCK_FILES: [&str; 5] = [
+const LOCK_FILES: [&str; 4] = [
     "Cargo.lock",
     "adapters/Cargo.lock",
     "examples/tonic_canary/Cargo.lock",
     "fuzz/Cargo.lock",
-    "tests/other_tonic/Cargo.lock",
 ];
 
 /// The version of a package that belongs to neither workspace.
