@@ -1,6 +1,7 @@
-"""Compares the schema of `portolan-files` with the descriptors in Envoy's binary.
+"""Compares the schema of `portolan-types` with the descriptors in Envoy's binary.
 
-Each field and enum value that Envoy reads must have the same name, number and type in our schema. Needs protobuf.
+Each field and enum value that Envoy reads must have the same name, number and type in our schema. Each further
+field in one of Envoy's messages must be listed as unreleased, so that the checks warn of it. Needs protobuf.
 """
 
 import argparse
@@ -40,7 +41,6 @@ class Schema:
 
 
 def schema_of(files: Iterable[Any]) -> Schema:
-    """A later file replaces the messages of an earlier one."""
     schema = Schema()
     for file in files:
         schema.add(f".{file.package}", file.message_type, file.enum_type)
@@ -64,6 +64,19 @@ def shape(schema: Schema, message: Any, described: Any) -> tuple[object, ...]:
     return described.number, described.label, described.type, kind, siblings if len(siblings) > 1 else []
 
 
+def remove_unreleased(ours: Schema, envoys: Schema) -> set[str]:
+    """Removes the fields that Envoy's version of a message lacks, because they can change a oneof. Returns their names."""
+    removed = set()
+    for name in ours.messages.keys() & envoys.messages.keys():
+        released = {described.number for described in envoys.messages[name].field}
+        fields = ours.messages[name].field
+        for described in list(fields):
+            if described.number not in released:
+                removed.add(f"{name[1:]}.{described.name}")
+                fields.remove(described)
+    return removed
+
+
 def differences(ours: Schema, envoys: Schema) -> Iterator[str]:
     for name, message in sorted(envoys.messages.items()):
         if name not in ours.messages:
@@ -82,14 +95,19 @@ def differences(ours: Schema, envoys: Schema) -> Iterator[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--envoy", type=pathlib.Path, required=True, help="the binary itself, and no script that starts it")
-    parser.add_argument("sets", type=pathlib.Path, nargs="+", help="our descriptor sets; a later one replaces files of an earlier one")
+    parser.add_argument("--unreleased", type=pathlib.Path, required=True, help="the list of the fields that Envoy lacks")
+    parser.add_argument("descriptors", type=pathlib.Path, help="our descriptor set")
     args = parser.parse_args()
     envoy_files = list(files_in_binary(args.envoy.read_bytes()))
     if len(envoy_files) < MIN_FILES:
         sys.exit(f"{args.envoy} has the descriptors of only {len(envoy_files)} files")
     envoys = schema_of(envoy_files)
-    ours = schema_of(file for path in args.sets for file in descriptor_pb2.FileDescriptorSet.FromString(path.read_bytes()).file)
+    ours = schema_of(descriptor_pb2.FileDescriptorSet.FromString(args.descriptors.read_bytes()).file)
+    unreleased = remove_unreleased(ours, envoys)
+    listed = {line for line in args.unreleased.read_text().splitlines() if not line.startswith("#")}
     found = list(differences(ours, envoys))
+    found += [f"{name}: Envoy lacks the field; add it to {args.unreleased}" for name in sorted(unreleased - listed)]
+    found += [f"{name}: the field is not unreleased; delete it from {args.unreleased}" for name in sorted(listed - unreleased)]
     print(*found, f"{len(envoys.messages)} messages of Envoy: {len(found)} differences", sep="\n")
     sys.exit(bool(found))
 

@@ -18,15 +18,13 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
     Ok(String::new())
 }
 
-/// Gate: the schema of `portolan-files` has each field that the descriptors in Envoy's binary have.
+/// Gate: our schema has each field that the descriptors in Envoy's binary have, and each further field is listed.
 pub(crate) fn fields(workspace: &Workspace) -> Result<String> {
     let mut command = workspace.command(&mistakes::python(workspace)?.to_string_lossy());
     command.args(["-B", "tests/fields/compare.py"]);
     command.arg("--envoy").arg(interop::envoy(workspace)?);
-    command.args([
-        "crates/portolan-types/src/generated/descriptors.bin",
-        "crates/portolan-files/src/generated/descriptors.bin",
-    ]);
+    command.args(["--unreleased", "proto/unreleased.txt"]);
+    command.arg("crates/portolan-types/src/generated/descriptors.bin");
     succeed(&mut command)?;
     Ok(String::new())
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 
-use portolan::core::internal::protobuf;
 use portolan::core::well_known::CLUSTER;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
 use portolan::types::prost::Message as _;
@@ -38,15 +37,6 @@ impl StaticConfig {
         own.listeners.clear();
         own.clusters
             .retain(|cluster| needed.contains(&cluster.name));
-        for (_, resource) in content.resources() {
-            let name = resource.name();
-            let stays_static = *resource.type_url() == CLUSTER && needed.contains(name.as_str());
-            if stays_static && has_newer_health_check(&resource.body()) {
-                return Err(format!(
-                    "the static cluster {name:?} has name or use_alpn_protocol in a health check, which this command cannot copy; add that field to the output instead"
-                ));
-            }
-        }
         bootstrap.static_resources = Some(own);
         Ok(Self(Box::new(bootstrap)))
     }
@@ -113,20 +103,4 @@ fn named_clusters(value: &Value, is_cluster: bool, names: &mut BTreeSet<String>)
         }
         _ => {}
     }
-}
-
-/// Whether an encoded cluster has a field that files can set, and that the generated message would drop.
-fn has_newer_health_check(cluster: &[u8]) -> bool {
-    const HEALTH_CHECKS: u32 = 8;
-    const NAME: u32 = 27;
-    const HTTP_HEALTH_CHECK: u32 = 8;
-    const USE_ALPN_PROTOCOL: u32 = 15;
-    let has = |message: &[u8], wanted: u32| {
-        let mut fields = protobuf::fields(message).map_while(Result::ok);
-        fields.any(|(number, _)| number == wanted)
-    };
-    protobuf::repeated(cluster, HEALTH_CHECKS).any(|check| {
-        let mut http = protobuf::repeated(check, HTTP_HEALTH_CHECK);
-        has(check, NAME) || http.any(|http| has(http, USE_ALPN_PROTOCOL))
-    })
 }

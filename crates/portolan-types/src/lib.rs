@@ -71,9 +71,8 @@
 //! The crate has no validation, no JSON support, and only the default values of protobuf. Messages and
 //! fields have no comments, but link to their documentation.
 //!
-//! The messages reflect Envoy's API from shortly before 1.40. They will not gain fields or enum variants within 0.1,
-//! because that would break struct literals and `match` expressions. The schema in `portolan-files` follows each Envoy
-//! release instead: to set a newer field, pack the message into an [`Any`] and patch it with that crate's `with_yaml`.
+//! The messages have every field of Envoy 1.40, and a few newer ones. Later releases add fields and enum variants, so
+//! end each struct literal with `..Default::default()`, and give each `match` a `_` arm.
 //! Configure a `contrib` extension with an `xds.type.v3.TypedStruct`.
 //!
 //! To generate the code again, run `cargo xtask codegen` in the repository, see `proto/README.md`.

@@ -1,5 +1,5 @@
-//! Generates `portolan-types` from the pinned schema, the validation rules of `portolan-consistency`, the further types of
-//! `portolan-files`, and the stubs of the testbed's service. Run it with `cargo xtask codegen [--check]`.
+//! Generates `portolan-types` from the pinned schema, the validation rules of `portolan-consistency`, and the
+//! stubs of the testbed's service. Run it with `cargo xtask codegen [--check]`.
 //!
 //! It has five steps:
 //!
@@ -14,7 +14,6 @@
 //! 5. Writes the validation rules of all messages as tables to `crates/portolan-consistency/src/schema/generated`. An unknown kind of
 //!    rule is an error.
 
-mod additions;
 mod documentation;
 mod families;
 mod names;
@@ -41,7 +40,6 @@ use crate::schema::Schema;
 
 const TYPES: &str = "crates/portolan-types/src/generated";
 const PLAN: &str = "crates/portolan-consistency/src/schema/generated";
-const READER: &str = "crates/portolan-files/src/generated";
 const TESTBED: &str = "crates/portolan-testkit/src/testbed/generated";
 
 /// The path of `google.protobuf.Any` in generated code, inside and outside of `portolan-types`.
@@ -75,9 +73,11 @@ fn run() -> Result<()> {
     let pinned = sources::load(root)?;
     let schema = Schema::compile(&pinned)?;
     for (directory, files) in [
-        (TYPES, types(&schema)?),
-        (PLAN, plan::generate(schema.pool())?),
-        (READER, reader(root, pinned)?),
+        (TYPES, types(&schema, descriptors(root, pinned)?)?),
+        (
+            PLAN,
+            plan::generate(schema.pool(), sources::unreleased(root)?)?,
+        ),
         (TESTBED, testbed(root)?),
     ] {
         let target = root.join(directory);
@@ -94,27 +94,23 @@ fn run() -> Result<()> {
     Ok(())
 }
 
-fn types(schema: &Schema) -> Result<Files> {
+fn types(schema: &Schema, descriptors: Vec<u8>) -> Result<Files> {
     let gates = families::gates(&Packages::of(&schema.files()))?;
     let mut files = rust::generate(&schema.files(), &gates, OWN_ANY)?;
     strings::add(schema.pool(), &gates, &mut files)?;
-    files.insert("descriptors.bin".to_owned(), schema.encode());
+    files.insert("descriptors.bin".to_owned(), descriptors);
     Ok(files)
 }
 
-/// The descriptors of the types that only files can contain, and of the pinned files that get further fields.
-fn reader(root: &Path, mut all: sources::ProtoFiles) -> Result<Files> {
-    let changed = additions::apply(root, &mut all)?;
-    let own = sources::reader(root)?;
-    for (name, text) in &own {
-        if all.insert(name.clone(), text.clone()).is_some() {
+/// The encoded schema, with the matchers in `proto/reader`. These get no code, because it would add CEL to every build.
+fn descriptors(root: &Path, mut all: sources::ProtoFiles) -> Result<Vec<u8>> {
+    for (name, text) in sources::reader(root)? {
+        if all.contains_key(&name) {
             bail!("proto/reader/{name} is in the pinned schema as well: delete ours");
         }
+        all.insert(name, text);
     }
-    let schema = Schema::compile(&all)?;
-    let set = schema
-        .encode_only(|name| own.contains_key(name) || changed.iter().any(|other| other == name));
-    Ok(Files::from([("descriptors.bin".to_owned(), set)]))
+    Ok(Schema::compile(&all)?.encode())
 }
 
 /// The service that test harnesses use to control the testbed. It is not part of the xDS APIs.

@@ -1,6 +1,7 @@
 //! The validation rules of all messages, as tables for `portolan-consistency`.
 //!
-//! Fields that cannot violate a rule are omitted: numbers, booleans and bytes without constraints, outside of a oneof.
+//! Fields that cannot violate a rule are omitted: numbers, booleans and bytes without constraints, outside of a oneof,
+//! unless they are forbidden or unreleased.
 
 mod values;
 
@@ -17,10 +18,11 @@ use crate::rust::{Files, HEADER};
 /// Maximum number of fields in a message, which is the number of bits in `Members`.
 const MOST_FIELDS: usize = 64;
 
-/// The tables, one module.
-pub(crate) fn generate(pool: &DescriptorPool) -> Result<Files> {
+/// The tables, one module. `unreleased` has the full names of the fields that the newest Envoy release lacks.
+pub(crate) fn generate(pool: &DescriptorPool, unreleased: BTreeSet<String>) -> Result<Files> {
     let mut plan = Plan {
         annotations: Annotations::of(pool)?,
+        unreleased,
         values: Values::default(),
         messages: BTreeMap::new(),
     };
@@ -74,6 +76,7 @@ fn ident(message: &MessageDescriptor) -> String {
 
 struct Plan {
     annotations: Annotations,
+    unreleased: BTreeSet<String>,
     values: Values,
     /// By identifier.
     messages: BTreeMap<String, String>,
@@ -134,6 +137,14 @@ impl Plan {
             let asked = members_of(lines.iter().map(|line| line.asked));
             writeln!(text, "    asked: {asked},")?;
         }
+        let is_unreleased = |line: &Line| {
+            let field = message.get_field(line.number);
+            field.is_some_and(|field| self.is_unreleased(&field))
+        };
+        if lines.iter().any(is_unreleased) {
+            let unreleased = members_of(lines.iter().map(is_unreleased));
+            writeln!(text, "    unreleased: {unreleased},")?;
+        }
         if entry {
             writeln!(text, "    entry: true,")?;
         }
@@ -155,6 +166,10 @@ impl Plan {
         Ok(())
     }
 
+    fn is_unreleased(&self, field: &FieldDescriptor) -> bool {
+        self.unreleased.contains(field.full_name())
+    }
+
     fn field(&mut self, field: &FieldDescriptor) -> Result<Option<Line>> {
         let mut rules = self.annotations.of_field(field);
         let line = if field.is_map() {
@@ -168,7 +183,8 @@ impl Plan {
             items.finish("each element")?;
             let is_free = min == 0 && max.is_none() && !unique;
             let times = self.values.items(min, max, unique);
-            (!is_free || !holds.starts_with(OPAQUE)).then(|| line(field, &times, &holds, min > 0))
+            let is_kept = !is_free || !holds.starts_with(OPAQUE) || self.is_unreleased(field);
+            is_kept.then(|| line(field, &times, &holds, min > 0))
         } else {
             self.single(field, &mut rules)?
         };
@@ -199,7 +215,8 @@ impl Plan {
         };
         let is_asked = is_required || (times == "T::Always" && !is_opaque && holds != FREE_TEXT);
         let is_forbidden = !self.annotations.forbidden(field).is_empty();
-        let is_kept = !is_opaque || is_required || is_forbidden || oneof.is_some();
+        let is_warned_of = is_forbidden || self.is_unreleased(field);
+        let is_kept = !is_opaque || is_required || is_warned_of || oneof.is_some();
         Ok(is_kept.then(|| line(field, times, &holds, is_asked)))
     }
 

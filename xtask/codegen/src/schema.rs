@@ -50,16 +50,6 @@ impl Schema {
     pub(crate) fn encode(&self) -> Vec<u8> {
         self.pool.encode_to_vec()
     }
-
-    /// The encoded set of some files, with their extension options and without their imports.
-    pub(crate) fn encode_only(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<u8> {
-        let mut set = Vec::new();
-        for file in self.pool.files().filter(|file| is_wanted(file.name())) {
-            // Field 1 of a `FileDescriptorSet` has its files.
-            prost::encoding::bytes::encode(1, &file.encode_to_vec(), &mut set);
-        }
-        set
-    }
 }
 
 /// The files in an order in which each follows its imports, otherwise sorted by name.

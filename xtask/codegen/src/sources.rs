@@ -1,6 +1,6 @@
 //! The pinned schema package. Cargo downloads it, and this module verifies and reads its archive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -55,6 +55,14 @@ pub(crate) fn load(root: &Path) -> Result<ProtoFiles> {
 /// Reads the types that only files can contain, `proto/reader`.
 pub(crate) fn reader(root: &Path) -> Result<ProtoFiles> {
     read_directory(&root.join("proto/reader"))
+}
+
+/// Reads the full names of the fields that the newest Envoy release lacks, `proto/unreleased.txt`.
+pub(crate) fn unreleased(root: &Path) -> Result<BTreeSet<String>> {
+    let path = "proto/unreleased.txt";
+    let text = fs::read_to_string(root.join(path)).context(path)?;
+    let names = text.lines().filter(|line| !line.starts_with('#'));
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// Reads the schema of the testbed's own service, `proto/testbed`.

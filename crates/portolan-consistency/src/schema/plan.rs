@@ -18,6 +18,8 @@ pub(super) struct Message {
     pub(super) oneofs: &'static [Oneof],
     /// The fields whose absence can violate a rule.
     pub(super) asked: Members,
+    /// The fields that Envoy 1.40 lacks.
+    pub(super) unreleased: Members,
     /// Whether the message is a map entry. Its key and value are always present, at least with their defaults.
     pub(super) entry: bool,
     pub(super) forbidden: &'static [Forbidden],
@@ -278,6 +280,7 @@ impl Message {
         fields: &[],
         oneofs: &[],
         asked: 0,
+        unreleased: 0,
         entry: false,
         forbidden: &[],
         structure: Slot::new(),

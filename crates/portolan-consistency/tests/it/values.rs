@@ -579,3 +579,18 @@ fn a_value_that_envoy_forbids_by_default_is_a_warning_that_no_policy_denies() {
     );
     assert_valid(&limit("metadata"));
 }
+
+#[test]
+fn a_field_that_envoy_1_40_lacks_is_a_warning() {
+    let mirror = |fields: &str| {
+        let policy = format!(r#"request_mirror_policies {{ cluster: "shadow" {fields} }}"#);
+        table(&policy, "")
+    };
+    let unreleased = mirror(r#"stat_prefix: "shadow""#);
+    assert_one(
+        &warnings(&unreleased),
+        r#"stat_prefix (virtual host "v"): is newer than Envoy 1.40"#,
+    );
+    assert_eq!(errors(&unreleased), [""; 0]);
+    assert_valid(&mirror(""));
+}

@@ -110,6 +110,7 @@ fn add_action(settings: &mut UnmodelledFields, mut action: RouteAction) {
     settings.add_message("a rare field of the action", &action);
 }
 
+#[expect(deprecated, reason = "Envoy still reads rate_limits")]
 fn add_host(settings: &mut UnmodelledFields, mut host: VirtualHost) {
     host.require_tls = 0;
     host.typed_per_filter_config.clear();

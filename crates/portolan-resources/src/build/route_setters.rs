@@ -364,6 +364,10 @@ impl HttpRouteExt for Route {
         forwarding(self, |action| action.retry_policy = Some(policy))
     }
 
+    #[expect(
+        deprecated,
+        reason = "Envoy still reads it, and its successor would change each route"
+    )]
     fn with_rate_limit(self, entries: impl IntoIterator<Item = LimitEntry>) -> Self {
         forwarding(self, |action| action.rate_limits.push(descriptor(entries)))
     }

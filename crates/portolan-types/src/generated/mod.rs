@@ -138,6 +138,14 @@ pub mod envoy {
             }
         }
         #[cfg(feature = "extensions")]
+        pub mod ai_protocol_manager {
+            pub mod external_buffer {
+                pub mod in_memory {
+                    pub mod v3;
+                }
+            }
+        }
+        #[cfg(feature = "extensions")]
         pub mod bootstrap {
             pub mod dynamic_modules {
                 pub mod v3;
@@ -526,6 +534,10 @@ pub mod envoy {
                     pub mod v3;
                 }
                 #[cfg(feature = "http-filters")]
+                pub mod priority_load_shed {
+                    pub mod v3;
+                }
+                #[cfg(feature = "http-filters")]
                 pub mod proto_api_scrubber {
                     pub mod v3;
                 }
@@ -645,6 +657,10 @@ pub mod envoy {
                 }
                 #[cfg(feature = "network-filters")]
                 pub mod ext_proc {
+                    pub mod v3;
+                }
+                #[cfg(feature = "network-filters")]
+                pub mod fault {
                     pub mod v3;
                 }
                 #[cfg(feature = "network-filters")]
@@ -870,7 +886,19 @@ pub mod envoy {
         #[cfg(feature = "http-filters")]
         pub mod http {
             pub mod ai_filters {
+                pub mod model_router {
+                    pub mod v3;
+                }
                 pub mod request_info {
+                    pub mod v3;
+                }
+                pub mod route_selector {
+                    pub mod v3;
+                }
+                pub mod schema_validation {
+                    pub mod v3;
+                }
+                pub mod transcoder {
                     pub mod v3;
                 }
             }
@@ -982,6 +1010,10 @@ pub mod envoy {
         }
         pub mod load_balancing_policies {
             #[cfg(feature = "load-balancing")]
+            pub mod autosharding {
+                pub mod v3;
+            }
+            #[cfg(feature = "load-balancing")]
             pub mod client_side_weighted_round_robin {
                 pub mod v3;
             }
@@ -994,6 +1026,10 @@ pub mod envoy {
             }
             #[cfg(feature = "load-balancing")]
             pub mod dynamic_modules {
+                pub mod v3;
+            }
+            #[cfg(feature = "load-balancing")]
+            pub mod host_allowlist {
                 pub mod v3;
             }
             pub mod least_request {
@@ -1041,6 +1077,9 @@ pub mod envoy {
         }
         #[cfg(feature = "clusters")]
         pub mod local_address_selectors {
+            pub mod dynamic_modules {
+                pub mod v3;
+            }
             pub mod filter_state_override {
                 pub mod v3;
             }
@@ -1088,6 +1127,9 @@ pub mod envoy {
                     pub mod v3;
                 }
                 pub mod runtime_fraction {
+                    pub mod v3;
+                }
+                pub mod uri_template {
                     pub mod v3;
                 }
             }
@@ -1139,6 +1181,9 @@ pub mod envoy {
         }
         #[cfg(feature = "extensions")]
         pub mod queue_policy {
+            pub mod adaptive_lifo {
+                pub mod v3;
+            }
             pub mod fifo {
                 pub mod v3;
             }
@@ -1218,6 +1263,9 @@ pub mod envoy {
             pub mod downstream_connections {
                 pub mod v3;
             }
+            pub mod dynamic_modules {
+                pub mod v3;
+            }
             pub mod fixed_heap {
                 pub mod v3;
             }
@@ -1254,6 +1302,14 @@ pub mod envoy {
                     pub mod v3;
                 }
                 pub mod matcher {
+                    pub mod v3;
+                }
+                pub mod priority_group {
+                    pub mod v3;
+                }
+            }
+            pub mod route_specifiers {
+                pub mod dynamic_modules {
                     pub mod v3;
                 }
             }
@@ -1355,12 +1411,21 @@ pub mod envoy {
                 }
                 #[cfg(feature = "transport-sockets")]
                 pub mod cert_selectors {
+                    pub mod dynamic_modules {
+                        pub mod v3;
+                    }
                     pub mod on_demand_secret {
                         pub mod v3;
                     }
                 }
                 #[cfg(feature = "transport-sockets")]
                 pub mod cert_validator {
+                    pub mod dynamic_modules {
+                        pub mod v3;
+                    }
+                }
+                #[cfg(feature = "transport-sockets")]
+                pub mod handshakers {
                     pub mod dynamic_modules {
                         pub mod v3;
                     }

@@ -50,6 +50,7 @@ pub(crate) static MESSAGES: &[(&str, Fields)] = &[
     ("envoy.data.tap.v3.TraceWrapper", &[(1, Message("envoy.data.tap.v3.HttpBufferedTrace")), (2, Message("envoy.data.tap.v3.HttpStreamedTraceSegment")), (3, Message("envoy.data.tap.v3.SocketBufferedTrace")), (4, Message("envoy.data.tap.v3.SocketStreamedTraceSegment")), (5, Message("envoy.type.v3.FractionalPercent"))]),
     ("envoy.extensions.common.ratelimit.v3.RateLimitDescriptor", &[(1, Message("envoy.extensions.common.ratelimit.v3.RateLimitDescriptor.Entry")), (2, Message("envoy.extensions.common.ratelimit.v3.RateLimitDescriptor.RateLimitOverride")), (3, Message("google.protobuf.UInt64Value"))]),
     ("envoy.extensions.common.ratelimit.v3.RateLimitDescriptor.Entry", &[(1, Text), (2, Text)]),
+    ("envoy.extensions.common.ratelimit.v3.RateLimitDescriptor.RateLimitOverride", &[(3, Message("google.protobuf.UInt32Value"))]),
     ("envoy.service.accesslog.v3.StreamAccessLogsMessage", &[(1, Message("envoy.service.accesslog.v3.StreamAccessLogsMessage.Identifier")), (2, Message("envoy.service.accesslog.v3.StreamAccessLogsMessage.HTTPAccessLogEntries")), (3, Message("envoy.service.accesslog.v3.StreamAccessLogsMessage.TCPAccessLogEntries"))]),
     ("envoy.service.accesslog.v3.StreamAccessLogsMessage.HTTPAccessLogEntries", &[(1, Message("envoy.data.accesslog.v3.HTTPAccessLogEntry"))]),
     ("envoy.service.accesslog.v3.StreamAccessLogsMessage.Identifier", &[(1, Message("envoy.config.core.v3.Node")), (2, Text)]),

@@ -34,7 +34,7 @@ fn generate(messages: &str) -> anyhow::Result<String> {
     let files =
         files.map(|(name, text)| (name.to_owned(), format!("syntax = \"proto3\";\n{text}")));
     let schema = Schema::compile(&files.into())?;
-    let files = super::generate(schema.pool())?;
+    let files = super::generate(schema.pool(), ["user.M.unreleased".to_owned()].into())?;
     Ok(String::from_utf8(files["mod.rs"].clone())?)
 }
 
@@ -53,6 +53,17 @@ fn forbidden_fields_and_values_are_written_to_the_tables() {
         Forbidden { number: 1, name: "kind", value: Some((0, "OLD")) },
         Forbidden { number: 3, name: "old", value: None },
     ],"#;
+    assert!(text.contains(expected), "{text}");
+}
+
+#[test]
+fn an_unreleased_field_is_written_to_the_tables_although_it_has_no_rule() {
+    let text = generate("message M { string name = 1; bool free = 2; bool unreleased = 3; }");
+    let text = text.expect("all rules are known");
+    let expected = r#"
+        field(3, "unreleased", T::Always, H::Opaque(W::Varint)),
+    ],
+    unreleased: 0x2,"#;
     assert!(text.contains(expected), "{text}");
 }
 

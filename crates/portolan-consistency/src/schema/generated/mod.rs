@@ -6,7 +6,7 @@ use super::plan::{
 };
 
 /// By name.
-pub(super) static MESSAGES: [&Message; 1489] = [
+pub(super) static MESSAGES: [&Message; 1530] = [
     &cel_expr_CheckedExpr,
     &cel_expr_Constant,
     &cel_expr_Decl,
@@ -500,6 +500,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_access_loggers_stream_v3_StderrAccessLog,
     &envoy_extensions_access_loggers_stream_v3_StdoutAccessLog,
     &envoy_extensions_access_loggers_wasm_v3_WasmAccessLog,
+    &envoy_extensions_ai_protocol_manager_external_buffer_in_memory_v3_InMemory,
     &envoy_extensions_bootstrap_dynamic_modules_v3_DynamicModuleBootstrapExtension,
     &envoy_extensions_bootstrap_internal_listener_v3_InternalListener,
     &envoy_extensions_bootstrap_reverse_tunnel_downstream_socket_interface_v3_DownstreamReverseConnectionSocketInterface,
@@ -515,6 +516,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_clusters_dynamic_forward_proxy_v3_SubClustersConfig,
     &envoy_extensions_clusters_dynamic_modules_v3_ClusterConfig,
     &envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig,
+    &envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_HeaderForwarding,
     &envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_McpBackend,
     &envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_McpCluster,
     &envoy_extensions_clusters_original_dst_v3_OriginalDstCluster,
@@ -754,10 +756,12 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_filters_http_mcp_v3_ParserConfig,
     &envoy_extensions_filters_http_mcp_v3_ParserConfig_AttributeExtractionRule,
     &envoy_extensions_filters_http_mcp_v3_ParserConfig_MethodConfig,
+    &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_CacheConfig,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_HttpRule,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_HttpRule_ParameterBinding,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpJsonRestBridge,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpJsonRestBridgePerRoute,
+    &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpParamHeader,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpServerInfo,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ServerInfo,
     &envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ServerToolConfig,
@@ -769,6 +773,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_filters_http_mcp_router_v3_HeaderSource,
     &envoy_extensions_filters_http_mcp_router_v3_IdentityExtractor,
     &envoy_extensions_filters_http_mcp_router_v3_McpRouter,
+    &envoy_extensions_filters_http_mcp_router_v3_McpRouter_HeaderForwarding,
     &envoy_extensions_filters_http_mcp_router_v3_McpRouter_McpBackend,
     &envoy_extensions_filters_http_mcp_router_v3_McpRouter_McpCluster,
     &envoy_extensions_filters_http_mcp_router_v3_SessionIdentity,
@@ -783,10 +788,13 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_filters_http_oauth2_v3_OAuth2TokenForwarding,
     &envoy_extensions_filters_http_oauth2_v3_PostLogoutRedirectUri,
     &envoy_extensions_filters_http_oauth2_v3_PrivateKeyJwtConfig,
+    &envoy_extensions_filters_http_oauth2_v3_TokenCookieChunking,
     &envoy_extensions_filters_http_on_demand_v3_OnDemand,
     &envoy_extensions_filters_http_on_demand_v3_OnDemandCds,
     &envoy_extensions_filters_http_on_demand_v3_PerRouteConfig,
     &envoy_extensions_filters_http_original_src_v3_OriginalSrc,
+    &envoy_extensions_filters_http_priority_load_shed_v3_PriorityLoadShed,
+    &envoy_extensions_filters_http_priority_load_shed_v3_PriorityLoadShed_Bucket,
     &envoy_extensions_filters_http_proto_api_scrubber_v3_DescriptorSet,
     &envoy_extensions_filters_http_proto_api_scrubber_v3_MessageRestrictions,
     &envoy_extensions_filters_http_proto_api_scrubber_v3_MethodRestrictions,
@@ -813,6 +821,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_filters_http_router_v3_Router_UpstreamAccessLogOptions,
     &envoy_extensions_filters_http_set_filter_state_v3_Config,
     &envoy_extensions_filters_http_set_metadata_v3_Config,
+    &envoy_extensions_filters_http_set_metadata_v3_FilterStateSource,
     &envoy_extensions_filters_http_set_metadata_v3_Metadata,
     &envoy_extensions_filters_http_sse_to_metadata_v3_SseToMetadata,
     &envoy_extensions_filters_http_sse_to_metadata_v3_SseToMetadata_ProcessingRules,
@@ -853,12 +862,15 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_filters_network_dubbo_proxy_v3_RouteConfiguration,
     &envoy_extensions_filters_network_dubbo_proxy_v3_RouteMatch,
     &envoy_extensions_filters_network_dynamic_modules_v3_DynamicModuleNetworkFilter,
+    &envoy_extensions_filters_network_dynamic_modules_v3_DynamicModuleNetworkFilter_AccessLogOptions,
     &envoy_extensions_filters_network_echo_v3_Echo,
     &envoy_extensions_filters_network_ext_authz_v3_ExtAuthz,
     &envoy_extensions_filters_network_ext_proc_v3_MetadataOptions,
     &envoy_extensions_filters_network_ext_proc_v3_MetadataOptions_MetadataNamespaces,
     &envoy_extensions_filters_network_ext_proc_v3_NetworkExternalProcessor,
     &envoy_extensions_filters_network_ext_proc_v3_ProcessingMode,
+    &envoy_extensions_filters_network_fault_v3_FaultAbort,
+    &envoy_extensions_filters_network_fault_v3_NetworkFault,
     &envoy_extensions_filters_network_generic_proxy_action_v3_RouteAction,
     &envoy_extensions_filters_network_generic_proxy_codecs_dubbo_v3_DubboCodecConfig,
     &envoy_extensions_filters_network_generic_proxy_codecs_http1_v3_Http1CodecConfig,
@@ -995,7 +1007,16 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_health_checkers_redis_v3_Redis,
     &envoy_extensions_health_checkers_thrift_v3_Thrift,
     &envoy_extensions_health_checkers_udp_v3_UdpHealthCheck,
+    &envoy_extensions_http_ai_filters_model_router_v3_Model,
+    &envoy_extensions_http_ai_filters_model_router_v3_ModelRouter,
+    &envoy_extensions_http_ai_filters_model_router_v3_Provider,
+    &envoy_extensions_http_ai_filters_model_router_v3_RoutingEntry,
+    &envoy_extensions_http_ai_filters_model_router_v3_RoutingTarget,
     &envoy_extensions_http_ai_filters_request_info_v3_RequestInfo,
+    &envoy_extensions_http_ai_filters_request_info_v3_RequestInfo_TokenEstimation,
+    &envoy_extensions_http_ai_filters_route_selector_v3_RouteSelector,
+    &envoy_extensions_http_ai_filters_schema_validation_v3_SchemaValidation,
+    &envoy_extensions_http_ai_filters_transcoder_v3_Transcoder,
     &envoy_extensions_http_cache_file_system_http_cache_v3_FileSystemHttpCacheConfig,
     &envoy_extensions_http_cache_simple_http_cache_v3_SimpleHttpCacheConfig,
     &envoy_extensions_http_cache_v2_file_system_http_cache_v3_FileSystemHttpCacheV2Config,
@@ -1028,6 +1049,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_internal_redirect_previous_routes_v3_PreviousRoutesConfig,
     &envoy_extensions_internal_redirect_safe_cross_scheme_v3_SafeCrossSchemeConfig,
     &envoy_extensions_key_value_file_based_v3_FileBasedKeyValueStoreConfig,
+    &envoy_extensions_load_balancing_policies_autosharding_v3_Autosharding,
     &envoy_extensions_load_balancing_policies_client_side_weighted_round_robin_v3_ClientSideWeightedRoundRobin,
     &envoy_extensions_load_balancing_policies_cluster_provided_v3_ClusterProvided,
     &envoy_extensions_load_balancing_policies_common_v3_ConsistentHashingLbConfig,
@@ -1038,6 +1060,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_load_balancing_policies_common_v3_OrcaOobReportingConfig,
     &envoy_extensions_load_balancing_policies_common_v3_SlowStartConfig,
     &envoy_extensions_load_balancing_policies_dynamic_modules_v3_DynamicModulesLoadBalancerConfig,
+    &envoy_extensions_load_balancing_policies_host_allowlist_v3_HostAllowlist,
     &envoy_extensions_load_balancing_policies_least_request_v3_LeastRequest,
     &envoy_extensions_load_balancing_policies_load_aware_locality_v3_LoadAwareLocality,
     &envoy_extensions_load_balancing_policies_maglev_v3_Maglev,
@@ -1051,6 +1074,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_load_balancing_policies_subset_v3_Subset,
     &envoy_extensions_load_balancing_policies_subset_v3_Subset_LbSubsetSelector,
     &envoy_extensions_load_balancing_policies_wrr_locality_v3_WrrLocality,
+    &envoy_extensions_local_address_selectors_dynamic_modules_v3_DynamicModuleLocalAddressSelector,
     &envoy_extensions_local_address_selectors_filter_state_override_v3_Config,
     &envoy_extensions_matching_actions_transform_stat_v3_TransformStat,
     &envoy_extensions_matching_actions_transform_stat_v3_TransformStat_DropStat,
@@ -1088,6 +1112,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_matching_input_matchers_ip_v3_Ip,
     &envoy_extensions_matching_input_matchers_metadata_v3_Metadata,
     &envoy_extensions_matching_input_matchers_runtime_fraction_v3_RuntimeFraction,
+    &envoy_extensions_matching_input_matchers_uri_template_v3_UriTemplate,
     &envoy_extensions_network_dns_resolver_apple_v3_AppleDnsResolverConfig,
     &envoy_extensions_network_dns_resolver_cares_v3_CaresDnsResolverConfig,
     &envoy_extensions_network_dns_resolver_getaddrinfo_v3_GetAddrInfoDnsResolverConfig,
@@ -1104,6 +1129,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_outlier_detection_monitors_consecutive_errors_v3_ConsecutiveErrors,
     &envoy_extensions_path_match_uri_template_v3_UriTemplateMatchConfig,
     &envoy_extensions_path_rewrite_uri_template_v3_UriTemplateRewriteConfig,
+    &envoy_extensions_queue_policy_adaptive_lifo_v3_AdaptiveLifoQueuePolicyConfig,
     &envoy_extensions_queue_policy_fifo_v3_FifoQueuePolicyConfig,
     &envoy_extensions_quic_client_writer_factory_v3_DefaultClientWriter,
     &envoy_extensions_quic_connection_debug_visitor_quic_stats_v3_Config,
@@ -1126,6 +1152,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_resource_monitors_cgroup_memory_v3_CgroupMemoryConfig,
     &envoy_extensions_resource_monitors_cpu_utilization_v3_CpuUtilizationConfig,
     &envoy_extensions_resource_monitors_downstream_connections_v3_DownstreamConnectionsConfig,
+    &envoy_extensions_resource_monitors_dynamic_modules_v3_DynamicModuleResourceMonitor,
     &envoy_extensions_resource_monitors_fixed_heap_v3_FixedHeapConfig,
     &envoy_extensions_resource_monitors_injected_resource_v3_InjectedResourceConfig,
     &envoy_extensions_retry_host_omit_canary_hosts_v3_OmitCanaryHostsPredicate,
@@ -1137,11 +1164,22 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_router_cluster_specifiers_lua_v3_LuaConfig,
     &envoy_extensions_router_cluster_specifiers_matcher_v3_ClusterAction,
     &envoy_extensions_router_cluster_specifiers_matcher_v3_MatcherClusterSpecifier,
+    &envoy_extensions_router_cluster_specifiers_priority_group_v3_ClusterWeight,
+    &envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroup,
+    &envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroupClusterSpecifier,
+    &envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroupsOverride,
+    &envoy_extensions_router_route_specifiers_dynamic_modules_v3_BuiltRouteCache,
+    &envoy_extensions_router_route_specifiers_dynamic_modules_v3_DynamicModuleRouteSpecifier,
+    &envoy_extensions_router_route_specifiers_dynamic_modules_v3_RouteOverride,
+    &envoy_extensions_router_route_specifiers_dynamic_modules_v3_RouteTemplate,
+    &envoy_extensions_router_route_specifiers_dynamic_modules_v3_VirtualClusterOverride,
     &envoy_extensions_stat_sinks_dynamic_modules_v3_DynamicModuleStatsSink,
     &envoy_extensions_stat_sinks_graphite_statsd_v3_GraphiteStatsdSink,
     &envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig,
     &envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ConversionAction,
     &envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_DropAction,
+    &envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ResourceConversion,
+    &envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ResourceConversion_TagToResourceAttribute,
     &envoy_extensions_stat_sinks_wasm_v3_Wasm,
     &envoy_extensions_string_matcher_lua_v3_Lua,
     &envoy_extensions_tracers_dynamic_modules_v3_DynamicModuleTracer,
@@ -1172,8 +1210,10 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_extensions_transport_sockets_tls_cert_mappers_filter_state_override_v3_Config,
     &envoy_extensions_transport_sockets_tls_cert_mappers_sni_v3_SNI,
     &envoy_extensions_transport_sockets_tls_cert_mappers_static_name_v3_StaticName,
+    &envoy_extensions_transport_sockets_tls_cert_selectors_dynamic_modules_v3_DynamicModuleTlsCertificateSelector,
     &envoy_extensions_transport_sockets_tls_cert_selectors_on_demand_secret_v3_Config,
     &envoy_extensions_transport_sockets_tls_cert_validator_dynamic_modules_v3_DynamicModuleCertValidatorConfig,
+    &envoy_extensions_transport_sockets_tls_handshakers_dynamic_modules_v3_DynamicModuleTlsHandshaker,
     &envoy_extensions_transport_sockets_tls_v3_CertificateProviderPluginInstance,
     &envoy_extensions_transport_sockets_tls_v3_CertificateValidationContext,
     &envoy_extensions_transport_sockets_tls_v3_CertificateValidationContext_SystemRootCerts,
@@ -1319,6 +1359,7 @@ pub(super) static MESSAGES: [&Message; 1489] = [
     &envoy_service_tap_v3_StreamTapsRequest,
     &envoy_service_tap_v3_StreamTapsRequest_Identifier,
     &envoy_service_tap_v3_StreamTapsResponse,
+    &envoy_type_ai_v3_LLMBinding,
     &envoy_type_http_v3_Cookie,
     &envoy_type_http_v3_CookieAttribute,
     &envoy_type_http_v3_PathTransformation,
@@ -1532,12 +1573,14 @@ static ENUM_CONFIG_ROUTE_V3_ROUTEACTION_CLUSTERNOTFOUNDRESPONSECODE: Enum = Enum
 static ENUM_CONFIG_ROUTE_V3_VIRTUALHOST_TLSREQUIREMENTTYPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_CONFIG_TAP_V3_OUTPUTSINK_FORMAT: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
 static ENUM_CONFIG_TRACE_V3_LIGHTSTEPCONFIG_PROPAGATIONMODE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
+static ENUM_CONFIG_TRACE_V3_OPENTELEMETRYCONFIG_TRACECONTEXTFORMAT: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_DATA_ACCESSLOG_V3_ACCESSLOGTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14]), not_in: &[] };
 static ENUM_DATA_CLUSTER_V3_ACTION: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_DATA_CLUSTER_V3_OUTLIEREJECTIONTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5, 6, 7]), not_in: &[] };
-static ENUM_DATA_CORE_V3_HEALTHCHECKERTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5]), not_in: &[] };
+static ENUM_DATA_CORE_V3_HEALTHCHECKERTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5, 6]), not_in: &[] };
 static ENUM_DATA_CORE_V3_HEALTHCHECKFAILURETYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
 static ENUM_EXTENSIONS_ACCESS_LOGGERS_STATS_V3_CONFIG_HISTOGRAM_UNIT: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
+static ENUM_EXTENSIONS_COMMON_RATELIMIT_V3_RATELIMITSOVERRIDEOPTION: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_COMMON_RATELIMIT_V3_VHRATELIMITSOPTIONS: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_COMMON_RATELIMIT_V3_XRATELIMITHEADERSRFCVERSION: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_COMPRESSION_BROTLI_COMPRESSOR_V3_BROTLI_ENCODERMODE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
@@ -1546,6 +1589,7 @@ static ENUM_EXTENSIONS_COMPRESSION_GZIP_COMPRESSOR_V3_GZIP_COMPRESSIONSTRATEGY: 
 static ENUM_EXTENSIONS_COMPRESSION_ZSTD_COMPRESSOR_V3_ZSTD_STRATEGY: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_A2A_V3_A2A_STORAGEMODE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_A2A_V3_A2A_TRAFFICMODE: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
+static ENUM_EXTENSIONS_FILTERS_HTTP_AI_PROTOCOL_MANAGER_V3_REQUESTHANDLING_BODYRESERIALIZATION: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_AI_PROTOCOL_MANAGER_V3_TOKENUSAGEEXTRACTION_USAGESIGNAL: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_AWS_LAMBDA_V3_CONFIG_INVOCATIONMODE: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_BANDWIDTH_LIMIT_V3_BANDWIDTHLIMIT_ENABLEMODE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
@@ -1557,8 +1601,11 @@ static ENUM_EXTENSIONS_FILTERS_HTTP_GZIP_V3_GZIP_COMPRESSIONSTRATEGY: Enum = Enu
 static ENUM_EXTENSIONS_FILTERS_HTTP_HEADER_TO_METADATA_V3_CONFIG_VALUETYPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_IP_TAGGING_V3_IPTAGGING_REQUESTTYPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_JSON_TO_METADATA_V3_JSONTOMETADATA_VALUETYPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
+static ENUM_EXTENSIONS_FILTERS_HTTP_JWT_AUTHN_V3_JWTPROVIDER_ALGORITHM: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_KILL_REQUEST_V3_KILLREQUEST_DIRECTION: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
+static ENUM_EXTENSIONS_FILTERS_HTTP_MCP_JSON_REST_BRIDGE_V3_CACHESCOPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_MCP_JSON_REST_BRIDGE_V3_MCPJSONRESTBRIDGE_REQUESTSTORAGEMODE: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
+static ENUM_EXTENSIONS_FILTERS_HTTP_MCP_JSON_REST_BRIDGE_V3_MCPPARAMHEADER_TYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[0] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_MCP_ROUTER_V3_VALIDATIONPOLICY_MODE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_ATTRIBUTESOURCE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_REQUESTSTORAGEMODE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
@@ -1569,6 +1616,7 @@ static ENUM_EXTENSIONS_FILTERS_HTTP_OAUTH2_V3_PRIVATEKEYJWTCONFIG_SIGNINGALGORIT
 static ENUM_EXTENSIONS_FILTERS_HTTP_RATELIMIT_V3_RATELIMITPERROUTE_OVERRIDEOPTIONS: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_RATELIMIT_V3_RATELIMITPERROUTE_VHRATELIMITSOPTIONS: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_HTTP_RATELIMIT_V3_RATELIMIT_XRATELIMITHEADERSRFCVERSION: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
+static ENUM_EXTENSIONS_FILTERS_HTTP_SET_FILTER_STATE_V3_CONFIG_LIFESPAN: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_NETWORK_DUBBO_PROXY_V3_PROTOCOLTYPE: Enum = Enum { defined: Some(&[0]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_NETWORK_DUBBO_PROXY_V3_SERIALIZATIONTYPE: Enum = Enum { defined: Some(&[0]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_NETWORK_HTTP_CONNECTION_MANAGER_V3_HTTPCONNECTIONMANAGER_CODECTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
@@ -1584,6 +1632,7 @@ static ENUM_EXTENSIONS_FILTERS_NETWORK_THRIFT_PROXY_FILTERS_PAYLOAD_TO_METADATA_
 static ENUM_EXTENSIONS_FILTERS_NETWORK_THRIFT_PROXY_V3_PROTOCOLTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_NETWORK_THRIFT_PROXY_V3_TRANSPORTTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
 static ENUM_EXTENSIONS_FILTERS_NETWORK_ZOOKEEPER_PROXY_V3_LATENCYTHRESHOLDOVERRIDE_OPCODE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26]), not_in: &[] };
+static ENUM_EXTENSIONS_HTTP_AI_FILTERS_TRANSCODER_V3_TRANSCODER_DIRECTION: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_HTTP_HEADER_FORMATTERS_PRESERVE_CASE_V3_PRESERVECASEFORMATTERCONFIG_FORMATTERTYPEONENVOYHEADERS: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_HTTP_HEADER_VALIDATORS_ENVOY_DEFAULT_V3_HEADERVALIDATORCONFIG_URIPATHNORMALIZATIONOPTIONS_PATHWITHESCAPEDSLASHESACTION: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
 static ENUM_EXTENSIONS_LOAD_BALANCING_POLICIES_LEAST_REQUEST_V3_LEASTREQUEST_SELECTIONMETHOD: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
@@ -1592,12 +1641,14 @@ static ENUM_EXTENSIONS_LOAD_BALANCING_POLICIES_SUBSET_V3_SUBSET_LBSUBSETFALLBACK
 static ENUM_EXTENSIONS_LOAD_BALANCING_POLICIES_SUBSET_V3_SUBSET_LBSUBSETMETADATAFALLBACKPOLICY: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_LOAD_BALANCING_POLICIES_SUBSET_V3_SUBSET_LBSUBSETSELECTOR_LBSUBSETSELECTORFALLBACKPOLICY: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
 static ENUM_EXTENSIONS_RESOURCE_MONITORS_CPU_UTILIZATION_V3_CPUUTILIZATIONCONFIG_UTILIZATIONCOMPUTESTRATEGY: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
+static ENUM_EXTENSIONS_ROUTER_ROUTE_SPECIFIERS_DYNAMIC_MODULES_V3_FAILUREPOLICY: Enum = Enum { defined: Some(&[0, 1, 2, 3]), not_in: &[] };
 static ENUM_EXTENSIONS_TRANSPORT_SOCKETS_TLS_V3_CERTIFICATEVALIDATIONCONTEXT_TRUSTCHAINVERIFICATION: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
 static ENUM_EXTENSIONS_TRANSPORT_SOCKETS_TLS_V3_DOWNSTREAMTLSCONTEXT_OCSPSTAPLEPOLICY: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_EXTENSIONS_TRANSPORT_SOCKETS_TLS_V3_SUBJECTALTNAMEMATCHER_SANTYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4, 5]), not_in: &[0] };
 static ENUM_EXTENSIONS_TRANSPORT_SOCKETS_TLS_V3_TLSPARAMETERS_TLSPROTOCOL: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
 static ENUM_SERVICE_EXT_PROC_V3_COMMONRESPONSE_RESPONSESTATUS: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
-static ENUM_TYPE_AI_V3_APIPROTOCOL: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
+static ENUM_TYPE_AI_V3_LLMPROTOCOL: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
+static ENUM_TYPE_TRACING_V3_CUSTOMTAG_VALUETYPE: Enum = Enum { defined: Some(&[0, 1, 2, 3, 4]), not_in: &[] };
 static ENUM_TYPE_V3_CODECCLIENTTYPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_TYPE_V3_FRACTIONALPERCENT_DENOMINATORTYPE: Enum = Enum { defined: Some(&[0, 1, 2]), not_in: &[] };
 static ENUM_TYPE_V3_RATELIMITSTRATEGY_BLANKETRULE: Enum = Enum { defined: Some(&[0, 1]), not_in: &[] };
@@ -1627,9 +1678,11 @@ static INTEGER_GTE_1_LTE_9: Range<i128> = Range { lower: Bound::Closed(1), upper
 static INTEGER_GTE_2: Range<i128> = Range { lower: Bound::Closed(2), upper: Bound::None, or_zero: false };
 static INTEGER_GTE_200_LTE_999: Range<i128> = Range { lower: Bound::Closed(200), upper: Bound::Closed(999), or_zero: false };
 static INTEGER_GTE_200_LT_600: Range<i128> = Range { lower: Bound::Closed(200), upper: Bound::Open(600), or_zero: false };
+static INTEGER_GTE_2_LTE_16: Range<i128> = Range { lower: Bound::Closed(2), upper: Bound::Closed(16), or_zero: false };
 static INTEGER_GTE_4096: Range<i128> = Range { lower: Bound::Closed(4096), upper: Bound::None, or_zero: false };
 static INTEGER_GTE_4096_LTE_65536: Range<i128> = Range { lower: Bound::Closed(4096), upper: Bound::Closed(65536), or_zero: false };
 static INTEGER_GTE_4_LTE_16: Range<i128> = Range { lower: Bound::Closed(4), upper: Bound::Closed(16), or_zero: false };
+static INTEGER_GTE_512_LTE_16384: Range<i128> = Range { lower: Bound::Closed(512), upper: Bound::Closed(16384), or_zero: false };
 static INTEGER_GTE_512_LTE_4096: Range<i128> = Range { lower: Bound::Closed(512), upper: Bound::Closed(4096), or_zero: false };
 static INTEGER_GTE_64_LTE_1048576: Range<i128> = Range { lower: Bound::Closed(64), upper: Bound::Closed(1048576), or_zero: false };
 static INTEGER_GTE_64_LTE_256: Range<i128> = Range { lower: Bound::Closed(64), upper: Bound::Closed(256), or_zero: false };
@@ -1653,6 +1706,7 @@ static INTEGER_LTE_1048576: Range<i128> = Range { lower: Bound::None, upper: Bou
 static INTEGER_LTE_10485760: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(10485760), or_zero: false };
 static INTEGER_LTE_11: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(11), or_zero: false };
 static INTEGER_LTE_128: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(128), or_zero: false };
+static INTEGER_LTE_131072: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(131072), or_zero: false };
 static INTEGER_LTE_18: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(18), or_zero: false };
 static INTEGER_LTE_3: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(3), or_zero: false };
 static INTEGER_LTE_32: Range<i128> = Range { lower: Bound::None, upper: Bound::Closed(32), or_zero: false };
@@ -1669,6 +1723,7 @@ static ITEMS_0_10: Items = Items { min: 0, max: 10, ..Items::FREE };
 static ITEMS_0_1000: Items = Items { min: 0, max: 1000, ..Items::FREE };
 static ITEMS_0_128: Items = Items { min: 0, max: 128, ..Items::FREE };
 static ITEMS_0_5: Items = Items { min: 0, max: 5, ..Items::FREE };
+static ITEMS_0_8: Items = Items { min: 0, max: 8, ..Items::FREE };
 static ITEMS_0_UNIQUE: Items = Items { min: 0, unique: true, ..Items::FREE };
 static ITEMS_1: Items = Items { min: 1, ..Items::FREE };
 static ITEMS_1_1: Items = Items { min: 1, max: 1, ..Items::FREE };
@@ -1690,18 +1745,21 @@ static NANOS_GTE_30000000000: Range<i128> = Range { lower: Bound::Closed(3000000
 static NANOS_GTE_5000000000: Range<i128> = Range { lower: Bound::Closed(5000000000), upper: Bound::None, or_zero: false };
 static NANOS_GTE_900000000000_LTE_43200000000000: Range<i128> = Range { lower: Bound::Closed(900000000000), upper: Bound::Closed(43200000000000), or_zero: false };
 static NANOS_GT_0: Range<i128> = Range { lower: Bound::Open(0), upper: Bound::None, or_zero: false };
+static NANOS_GT_0_LTE_300000000000: Range<i128> = Range { lower: Bound::Open(0), upper: Bound::Closed(300000000000), or_zero: false };
 static NANOS_GT_1000000: Range<i128> = Range { lower: Bound::Open(1000000), upper: Bound::None, or_zero: false };
 static NANOS_GT_100000000: Range<i128> = Range { lower: Bound::Open(100000000), upper: Bound::None, or_zero: false };
 static OCTETS_0_16384: Octets = Octets { min_len: 0, max_len: 16384 };
 static OCTETS_1_USIZE__MAX: Octets = Octets { min_len: 1, max_len: usize::MAX };
 static PATTERN: Pattern = Pattern::new("^[^?#]+[^?#/]$");
+static PATTERN_10: Pattern = Pattern::new("^$|^.*\\.mmdb$");
 static PATTERN_2: Pattern = Pattern::new("^[0-9a-zA-Z_\\-\\./~:]+$");
 static PATTERN_3: Pattern = Pattern::new("^[0-9a-zA-Z_\\-\\.~:]+$");
-static PATTERN_4: Pattern = Pattern::new("^[a-z0-9_\\-]*$");
-static PATTERN_5: Pattern = Pattern::new("^[^/]*$");
-static PATTERN_6: Pattern = Pattern::new("^$|^/[^\\x00-\\x1f\\x7f \",;<>\\\\]*$");
-static PATTERN_7: Pattern = Pattern::new("^$|^[^\\x00-\\x1f\\x7f \",;<>\\\\]+$");
-static PATTERN_8: Pattern = Pattern::new("^$|^.*\\.mmdb$");
+static PATTERN_4: Pattern = Pattern::new("^[^\\x00-\\x1f\\x7f]*$");
+static PATTERN_5: Pattern = Pattern::new("^[a-z0-9_\\-]*$");
+static PATTERN_6: Pattern = Pattern::new("^[^/]*$");
+static PATTERN_7: Pattern = Pattern::new("^[^\\s,]+$");
+static PATTERN_8: Pattern = Pattern::new("^$|^/[^\\x00-\\x1f\\x7f \",;<>\\\\]*$");
+static PATTERN_9: Pattern = Pattern::new("^$|^[^\\x00-\\x1f\\x7f \",;<>\\\\]+$");
 static REAL_GTE_0_0: Range<f64> = Range { lower: Bound::Closed(0.0), upper: Bound::None, or_zero: false };
 static REAL_GTE_0_0_LTE_100_0: Range<f64> = Range { lower: Bound::Closed(0.0), upper: Bound::Closed(100.0), or_zero: false };
 static REAL_GTE_0_0_LTE_1_0: Range<f64> = Range { lower: Bound::Closed(0.0), upper: Bound::Closed(1.0), or_zero: false };
@@ -1728,6 +1786,7 @@ static TEXT_MAX_LEN_1024_LINE_OR_EMPTY: Text = Text { max_len: 1024, form: Form:
 static TEXT_MAX_LEN_1024_OR_EMPTY: Text = Text { max_len: 1024, or_empty: true, ..Text::FREE };
 static TEXT_MAX_LEN_255: Text = Text { max_len: 255, ..Text::FREE };
 static TEXT_MAX_LEN_255_OR_EMPTY: Text = Text { max_len: 255, or_empty: true, ..Text::FREE };
+static TEXT_MAX_LEN_256: Text = Text { max_len: 256, ..Text::FREE };
 static TEXT_MIN_LEN_1: Text = Text { min_len: 1, ..Text::FREE };
 static TEXT_MIN_LEN_1_HEADERNAME: Text = Text { min_len: 1, form: Form::HeaderName, ..Text::FREE };
 static TEXT_MIN_LEN_1_HEADERVALUE: Text = Text { min_len: 1, form: Form::HeaderValue, ..Text::FREE };
@@ -1739,17 +1798,19 @@ static TEXT_MIN_LEN_1_MAX_LEN_1024: Text = Text { min_len: 1, max_len: 1024, ..T
 static TEXT_MIN_LEN_1_MAX_LEN_255_OR_EMPTY: Text = Text { min_len: 1, max_len: 255, or_empty: true, ..Text::FREE };
 static TEXT_MIN_LEN_1_MAX_LEN_256: Text = Text { min_len: 1, max_len: 256, ..Text::FREE };
 static TEXT_MIN_LEN_1_PATTERN_2: Text = Text { min_len: 1, form: Form::Pattern(&PATTERN_2), ..Text::FREE };
+static TEXT_MIN_LEN_1_PATTERN_7: Text = Text { min_len: 1, form: Form::Pattern(&PATTERN_7), ..Text::FREE };
 static TEXT_MIN_LEN_1_PREFIX_SUFFIX: Text = Text { min_len: 1, prefix: "%", suffix: "%", ..Text::FREE };
 static TEXT_MIN_LEN_3: Text = Text { min_len: 3, ..Text::FREE };
 static TEXT_MIN_LEN_44_MAX_BYTES_44: Text = Text { min_len: 44, max_bytes: 44, ..Text::FREE };
 static TEXT_MIN_LEN_64_MAX_BYTES_95: Text = Text { min_len: 64, max_bytes: 95, ..Text::FREE };
 static TEXT_PATTERN: Text = Text { form: Form::Pattern(&PATTERN), ..Text::FREE };
+static TEXT_PATTERN_10: Text = Text { form: Form::Pattern(&PATTERN_10), ..Text::FREE };
 static TEXT_PATTERN_3: Text = Text { form: Form::Pattern(&PATTERN_3), ..Text::FREE };
 static TEXT_PATTERN_4: Text = Text { form: Form::Pattern(&PATTERN_4), ..Text::FREE };
 static TEXT_PATTERN_5: Text = Text { form: Form::Pattern(&PATTERN_5), ..Text::FREE };
 static TEXT_PATTERN_6: Text = Text { form: Form::Pattern(&PATTERN_6), ..Text::FREE };
-static TEXT_PATTERN_7: Text = Text { form: Form::Pattern(&PATTERN_7), ..Text::FREE };
 static TEXT_PATTERN_8: Text = Text { form: Form::Pattern(&PATTERN_8), ..Text::FREE };
+static TEXT_PATTERN_9: Text = Text { form: Form::Pattern(&PATTERN_9), ..Text::FREE };
 static TEXT_PREFIX_SUFFIX_OR_EMPTY: Text = Text { prefix: "%", suffix: "%", or_empty: true, ..Text::FREE };
 static TEXT_X_ENVOY_UPSTREAM_RQ_TIMEOUT_MS_X_ENVOY_UPSTREAM_RQ_PER_TRY_TIMEOUT_MS_X_ENVOY_MAX_RETRIES_X_ENVOY_RETRY_GRPC_ON_X_ENVOY_RETRY_ON: Text = Text { one_of: &["x-envoy-upstream-rq-timeout-ms", "x-envoy-upstream-rq-per-try-timeout-ms", "x-envoy-max-retries", "x-envoy-retry-grpc-on", "x-envoy-retry-on"], ..Text::FREE };
 
@@ -2622,11 +2683,14 @@ static envoy_config_bootstrap_v3_Bootstrap: Message = Message {
         field(40, "grpc_async_client_manager_config", T::Optional, H::Message(&envoy_config_bootstrap_v3_Bootstrap_GrpcAsyncClientManagerConfig)),
         field(41, "memory_allocator_manager", T::Optional, H::Message(&envoy_config_bootstrap_v3_MemoryAllocatorManager)),
         field(42, "stats_eviction_interval", T::Optional, H::Duration(&NANOS_GTE_1000000)),
+        field(44, "runtime_stats_eviction_interval", T::Optional, H::Message(&envoy_config_core_v3_RuntimeUInt64)),
+        field(45, "enable_breaking_changes_observability", T::Always, H::Opaque(W::Varint)),
     ],
     oneofs: &[
         Oneof { name: "stats_flush", required: false, members: 0x1000000 },
-        Oneof { name: "stats_eviction", required: false, members: 0x2000000000 },
+        Oneof { name: "stats_eviction", required: false, members: 0x6000000000 },
     ],
+    unreleased: 0xc000000000,
     ..Message::FREE
 };
 static envoy_config_bootstrap_v3_Bootstrap_ApplicationLogConfig: Message = Message {
@@ -2695,7 +2759,9 @@ static envoy_config_bootstrap_v3_ClusterManager: Message = Message {
         field(2, "outlier_detection", T::Optional, H::Message(&envoy_config_bootstrap_v3_ClusterManager_OutlierDetection)),
         field(3, "upstream_bind_config", T::Optional, H::Message(&envoy_config_core_v3_BindConfig)),
         field(4, "load_stats_config", T::Optional, H::Message(&envoy_config_core_v3_ApiConfigSource)),
+        field(6, "async_client_upstream_log", T::Many(&Items::FREE), H::Message(&envoy_config_accesslog_v3_AccessLog)),
     ],
+    unreleased: 0x10,
     ..Message::FREE
 };
 static envoy_config_bootstrap_v3_ClusterManager_OutlierDetection: Message = Message {
@@ -2861,7 +2927,7 @@ static envoy_config_cluster_v3_Cluster: Message = Message {
         field(4, "connect_timeout", T::Optional, H::Duration(&NANOS_GT_0)),
         field(5, "per_connection_buffer_limit_bytes", T::Optional, H::Message(&google_protobuf_UInt32Value)),
         field(6, "lb_policy", T::Always, H::Enum(&ENUM_CONFIG_CLUSTER_V3_CLUSTER_LBPOLICY)),
-        field(8, "health_checks", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_HealthCheck)),
+        field(8, "health_checks", T::Many(&ITEMS_0_8), H::Message(&envoy_config_core_v3_HealthCheck)),
         field(9, "max_requests_per_connection", T::Optional, H::Message(&google_protobuf_UInt32Value)),
         field(10, "circuit_breakers", T::Optional, H::Message(&envoy_config_cluster_v3_CircuitBreakers)),
         field(13, "http_protocol_options", T::Optional, H::Message(&envoy_config_core_v3_Http1ProtocolOptions)),
@@ -3617,8 +3683,10 @@ static envoy_config_core_v3_GrpcService_EnvoyGrpc: Message = Message {
         field(2, "authority", T::Always, H::Text(&TEXT_MAX_BYTES_16384_LINE)),
         field(3, "retry_policy", T::Optional, H::Message(&envoy_config_core_v3_RetryPolicy)),
         field(4, "max_receive_message_length", T::Optional, H::Message(&google_protobuf_UInt32Value)),
+        field(6, "per_stream_buffer_limit_bytes", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GT_0))),
     ],
     asked: 0x3,
+    unreleased: 0x10,
     ..Message::FREE
 };
 static envoy_config_core_v3_GrpcService_GoogleGrpc: Message = Message {
@@ -3801,6 +3869,7 @@ static envoy_config_core_v3_HealthCheck: Message = Message {
         field(23, "transport_socket_match_criteria", T::Optional, H::Message(&google_protobuf_Struct)),
         field(24, "no_traffic_healthy_interval", T::Optional, H::Duration(&NANOS_GT_0)),
         field(25, "event_logger", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
+        field(27, "name", T::Always, H::Text(&Text::FREE)),
     ],
     oneofs: &[
         Oneof { name: "health_checker", required: true, members: 0xb80 },
@@ -4230,7 +4299,9 @@ static envoy_config_core_v3_RetryPolicy: Message = Message {
         field(3, "retry_on", T::Always, H::Text(&Text::FREE)),
         field(4, "retry_priority", T::Optional, H::Message(&envoy_config_core_v3_RetryPolicy_RetryPriority)),
         field(5, "retry_host_predicate", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_RetryPolicy_RetryHostPredicate)),
+        field(7, "per_try_timeout", T::Optional, H::Duration(&NANOS_GT_0)),
     ],
+    unreleased: 0x20,
     ..Message::FREE
 };
 static envoy_config_core_v3_RetryPolicy_RetryHostPredicate: Message = Message {
@@ -5749,8 +5820,10 @@ static envoy_config_route_v3_RouteAction_RequestMirrorPolicy: Message = Message 
         field(5, "cluster_header", T::Always, H::Text(&TEXT_LINE)),
         field(7, "request_headers_mutations", T::Many(&ITEMS_0_1000), H::Message(&envoy_config_common_mutation_rules_v3_HeaderMutation)),
         field(8, "host_rewrite_literal", T::Always, H::Text(&TEXT_LINE)),
+        field(9, "stat_prefix", T::Always, H::Text(&Text::FREE)),
     ],
     asked: 0x28,
+    unreleased: 0x40,
     ..Message::FREE
 };
 static envoy_config_route_v3_RouteAction_UpgradeConfig: Message = Message {
@@ -5787,9 +5860,10 @@ static envoy_config_route_v3_RouteConfiguration: Message = Message {
         field(13, "request_mirror_policies", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RouteAction_RequestMirrorPolicy)),
         field(16, "typed_per_filter_config", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RouteConfiguration_TypedPerFilterConfigEntry)),
         field(17, "metadata", T::Optional, H::Message(&envoy_config_core_v3_Metadata)),
-        field(18, "vhost_header", T::Always, H::Text(&Text::FREE)),
+        field(18, "vhost_header", T::Always, H::Text(&TEXT_LINE)),
         field(19, "route_specifiers", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
     ],
+    asked: 0x4000,
     ..Message::FREE
 };
 static envoy_config_route_v3_RouteConfiguration_TypedPerFilterConfigEntry: Message = Message {
@@ -6189,7 +6263,10 @@ static envoy_config_trace_v3_OpenTelemetryConfig: Message = Message {
         field(8, "set_service_name_resource_attribute", T::Optional, H::Message(&google_protobuf_BoolValue)),
         field(9, "set_instrumentation_scope", T::Optional, H::Message(&google_protobuf_BoolValue)),
         field(10, "exporter", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
+        field(11, "incoming_trace_context", T::Many(&Items::FREE), H::Enum(&ENUM_CONFIG_TRACE_V3_OPENTELEMETRYCONFIG_TRACECONTEXTFORMAT)),
+        field(12, "outgoing_trace_context", T::Many(&Items::FREE), H::Enum(&ENUM_CONFIG_TRACE_V3_OPENTELEMETRYCONFIG_TRACECONTEXTFORMAT)),
     ],
+    unreleased: 0xc00,
     ..Message::FREE
 };
 static envoy_config_trace_v3_SkyWalkingConfig: Message = Message {
@@ -6461,6 +6538,7 @@ static envoy_data_ai_v3_RequestInfo: Message = Message {
         field(4, "max_output_tokens", T::Optional, H::Message(&google_protobuf_UInt64Value)),
         field(5, "message_count", T::Optional, H::Message(&google_protobuf_UInt32Value)),
         field(6, "tool_count", T::Optional, H::Message(&google_protobuf_UInt32Value)),
+        field(7, "estimated_input_tokens", T::Optional, H::Message(&google_protobuf_UInt64Value)),
     ],
     ..Message::FREE
 };
@@ -7031,6 +7109,10 @@ static envoy_extensions_access_loggers_wasm_v3_WasmAccessLog: Message = Message 
     ],
     ..Message::FREE
 };
+static envoy_extensions_ai_protocol_manager_external_buffer_in_memory_v3_InMemory: Message = Message {
+    name: "envoy.extensions.ai_protocol_manager.external_buffer.in_memory.v3.InMemory",
+    ..Message::FREE
+};
 static envoy_extensions_bootstrap_dynamic_modules_v3_DynamicModuleBootstrapExtension: Message = Message {
     name: "envoy.extensions.bootstrap.dynamic_modules.v3.DynamicModuleBootstrapExtension",
     fields: &[
@@ -7064,6 +7146,7 @@ static envoy_extensions_bootstrap_reverse_tunnel_downstream_socket_interface_v3_
         field(1, "request_path", T::Always, H::Text(&Text::FREE)),
         field(2, "additional_headers", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_HeaderValueOption)),
         field(4, "formatters", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
+        field(5, "handshake_timeout", T::Optional, H::Duration(&NANOS_GT_0_LTE_300000000000)),
     ],
     ..Message::FREE
 };
@@ -7119,7 +7202,9 @@ static envoy_extensions_clusters_dns_v3_DnsCluster: Message = Message {
         field(6, "dns_jitter", T::Optional, H::Duration(&NANOS_GTE_0)),
         field(7, "typed_dns_resolver_config", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
         field(10, "dns_min_refresh_rate", T::Optional, H::Duration(&NANOS_GTE_1000000000)),
+        field(11, "skip_draining_on_resolution", T::Optional, H::Message(&google_protobuf_BoolValue)),
     ],
+    unreleased: 0x20,
     ..Message::FREE
 };
 static envoy_extensions_clusters_dns_v3_DnsCluster_RefreshRate: Message = Message {
@@ -7136,10 +7221,12 @@ static envoy_extensions_clusters_dynamic_forward_proxy_v3_ClusterConfig: Message
     fields: &[
         field(1, "dns_cache_config", T::Optional, H::Message(&envoy_extensions_common_dynamic_forward_proxy_v3_DnsCacheConfig)),
         field(4, "sub_clusters_config", T::Optional, H::Message(&envoy_extensions_clusters_dynamic_forward_proxy_v3_SubClustersConfig)),
+        field(5, "skip_draining_on_resolution", T::Optional, H::Message(&google_protobuf_BoolValue)),
     ],
     oneofs: &[
         Oneof { name: "cluster_implementation_specifier", required: false, members: 0x3 },
     ],
+    unreleased: 0x4,
     ..Message::FREE
 };
 static envoy_extensions_clusters_dynamic_forward_proxy_v3_SubClustersConfig: Message = Message {
@@ -7160,8 +7247,10 @@ static envoy_extensions_clusters_dynamic_modules_v3_ClusterConfig: Message = Mes
         field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
         field(2, "cluster_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
         field(3, "cluster_config", T::Optional, H::Any),
+        field(4, "use_persistent_host_partitions", T::Optional, H::Message(&google_protobuf_BoolValue)),
     ],
     asked: 0x3,
+    unreleased: 0x8,
     ..Message::FREE
 };
 static envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig: Message = Message {
@@ -7172,11 +7261,20 @@ static envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig: Message = Me
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_HeaderForwarding: Message = Message {
+    name: "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.HeaderForwarding",
+    fields: &[
+        field(2, "allowed_headers", T::Optional, H::Message(&envoy_type_matcher_v3_ListStringMatcher)),
+        field(3, "disallowed_headers", T::Optional, H::Message(&envoy_type_matcher_v3_ListStringMatcher)),
+    ],
+    ..Message::FREE
+};
 static envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_McpBackend: Message = Message {
     name: "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.McpBackend",
     fields: &[
         field(1, "name", T::Always, H::Text(&Text::FREE)),
         field(2, "mcp_cluster", T::Optional, H::Message(&envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_McpCluster)),
+        field(3, "header_forwarding", T::Optional, H::Message(&envoy_extensions_clusters_mcp_multicluster_v3_ClusterConfig_HeaderForwarding)),
     ],
     ..Message::FREE
 };
@@ -7407,6 +7505,7 @@ static envoy_extensions_common_ratelimit_v3_RateLimitDescriptor_RateLimitOverrid
     name: "envoy.extensions.common.ratelimit.v3.RateLimitDescriptor.RateLimitOverride",
     fields: &[
         field(2, "unit", T::Always, H::Enum(&ENUM_TYPE_V3_RATELIMITUNIT)),
+        field(3, "unit_multiplier", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GT_0))),
     ],
     asked: 0x1,
     ..Message::FREE
@@ -7486,7 +7585,10 @@ static envoy_extensions_compression_zstd_decompressor_v3_Zstd: Message = Message
     fields: &[
         field(1, "dictionaries", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_DataSource)),
         field(2, "chunk_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_4096_LTE_65536))),
+        field(3, "max_inflate_ratio", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_1))),
+        field(4, "max_block_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_LTE_131072))),
     ],
+    unreleased: 0xc,
     ..Message::FREE
 };
 static envoy_extensions_config_validators_dynamic_modules_v3_DynamicModuleConfigValidator: Message = Message {
@@ -7785,7 +7887,9 @@ static envoy_extensions_filters_http_ai_protocol_manager_v3_AiProtocolManager: M
         field(1, "request_handling", T::Optional, H::Message(&envoy_extensions_filters_http_ai_protocol_manager_v3_RequestHandling)),
         field(2, "response_handling", T::Optional, H::Message(&envoy_extensions_filters_http_ai_protocol_manager_v3_ResponseHandling)),
         field(3, "filters", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
+        field(4, "external_buffer_config", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
     ],
+    unreleased: 0x8,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ai_protocol_manager_v3_AiProtocolManagerPerRoute: Message = Message {
@@ -7800,7 +7904,9 @@ static envoy_extensions_filters_http_ai_protocol_manager_v3_RequestHandling: Mes
     name: "envoy.extensions.filters.http.ai_protocol_manager.v3.RequestHandling",
     fields: &[
         field(2, "limits", T::Optional, H::Message(&envoy_extensions_filters_http_ai_protocol_manager_v3_RequestParsingLimits)),
+        field(3, "reserialize_body", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_AI_PROTOCOL_MANAGER_V3_REQUESTHANDLING_BODYRESERIALIZATION)),
     ],
+    asked: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ai_protocol_manager_v3_RequestParsingLimits: Message = Message {
@@ -7813,9 +7919,11 @@ static envoy_extensions_filters_http_ai_protocol_manager_v3_RequestParsingLimits
 static envoy_extensions_filters_http_ai_protocol_manager_v3_RequestPerRoute: Message = Message {
     name: "envoy.extensions.filters.http.ai_protocol_manager.v3.RequestPerRoute",
     fields: &[
-        field(1, "api_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_APIPROTOCOL)),
+        field(1, "llm_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_LLMPROTOCOL)),
+        field(2, "binding", T::Optional, H::Message(&envoy_type_ai_v3_LLMBinding)),
     ],
     asked: 0x1,
+    unreleased: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ai_protocol_manager_v3_ResponseHandling: Message = Message {
@@ -7828,15 +7936,17 @@ static envoy_extensions_filters_http_ai_protocol_manager_v3_ResponseHandling: Me
 static envoy_extensions_filters_http_ai_protocol_manager_v3_ResponsePerRoute: Message = Message {
     name: "envoy.extensions.filters.http.ai_protocol_manager.v3.ResponsePerRoute",
     fields: &[
-        field(1, "api_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_APIPROTOCOL)),
+        field(1, "llm_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_LLMPROTOCOL)),
+        field(2, "binding", T::Optional, H::Message(&envoy_type_ai_v3_LLMBinding)),
     ],
     asked: 0x1,
+    unreleased: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ai_protocol_manager_v3_TokenUsageExtraction: Message = Message {
     name: "envoy.extensions.filters.http.ai_protocol_manager.v3.TokenUsageExtraction",
     fields: &[
-        field(2, "default_api_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_APIPROTOCOL)),
+        field(2, "default_llm_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_LLMPROTOCOL)),
         field(3, "metadata_namespace", T::Always, H::Text(&Text::FREE)),
         field(4, "limits", T::Optional, H::Message(&envoy_extensions_filters_http_ai_protocol_manager_v3_TokenUsageExtractionLimits)),
         field(5, "usage_signal", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_AI_PROTOCOL_MANAGER_V3_TOKENUSAGEEXTRACTION_USAGESIGNAL)),
@@ -8061,16 +8171,18 @@ static envoy_extensions_filters_http_basic_auth_v3_BasicAuth: Message = Message 
         field(1, "users", T::Optional, H::Message(&envoy_config_core_v3_DataSource)),
         field(2, "forward_username_header", T::Always, H::Text(&TEXT_LINE)),
         field(3, "authentication_header", T::Always, H::Text(&TEXT_LINE)),
+        field(6, "realm", T::Always, H::Text(&TEXT_PATTERN_4)),
     ],
-    asked: 0x6,
+    asked: 0xe,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_basic_auth_v3_BasicAuthPerRoute: Message = Message {
     name: "envoy.extensions.filters.http.basic_auth.v3.BasicAuthPerRoute",
     fields: &[
         field(1, "users", T::Required, H::Message(&envoy_config_core_v3_DataSource)),
+        field(2, "realm", T::Always, H::Text(&TEXT_PATTERN_4)),
     ],
-    asked: 0x1,
+    asked: 0x3,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_body_size_limit_v3_BodySizeLimit: Message = Message {
@@ -8464,11 +8576,14 @@ static envoy_extensions_filters_http_ext_authz_v3_ExtAuthz: Message = Message {
         field(27, "enable_dynamic_metadata_ingestion", T::Optional, H::Message(&google_protobuf_BoolValue)),
         field(28, "filter_metadata", T::Optional, H::Message(&google_protobuf_Struct)),
         field(33, "emit_client_span", T::Optional, H::Message(&google_protobuf_BoolValue)),
+        field(34, "clear_route_cache_headers", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1_LINE)),
+        field(35, "read_raw_header_value", T::Always, H::Opaque(W::Varint)),
     ],
     oneofs: &[
         Oneof { name: "services", required: false, members: 0x3 },
     ],
     asked: 0x80,
+    unreleased: 0x400000,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ext_authz_v3_ExtAuthzPerRoute: Message = Message {
@@ -8522,7 +8637,9 @@ static envoy_extensions_filters_http_ext_proc_v3_ExtProcOverrides: Message = Mes
         field(8, "failure_mode_allow", T::Optional, H::Message(&google_protobuf_BoolValue)),
         field(9, "processing_request_modifier", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
         field(10, "emit_client_span", T::Optional, H::Message(&google_protobuf_BoolValue)),
+        field(11, "max_streamed_body_chunk_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_1024))),
     ],
+    unreleased: 0x200,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ext_proc_v3_ExtProcPerRoute: Message = Message {
@@ -8557,7 +8674,9 @@ static envoy_extensions_filters_http_ext_proc_v3_ExternalProcessor: Message = Me
         field(24, "status_on_error", T::Optional, H::Message(&envoy_type_v3_HttpStatus)),
         field(25, "processing_request_modifier", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
         field(27, "emit_client_span", T::Optional, H::Message(&google_protobuf_BoolValue)),
+        field(28, "max_streamed_body_chunk_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_1024))),
     ],
+    unreleased: 0x40000,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ext_proc_v3_HeaderForwardingRules: Message = Message {
@@ -8606,10 +8725,12 @@ static envoy_extensions_filters_http_fault_v3_FaultAbort: Message = Message {
         field(4, "header_abort", T::Optional, H::Message(&envoy_extensions_filters_http_fault_v3_FaultAbort_HeaderAbort)),
         field(5, "grpc_status", T::Optional, H::Opaque(W::Varint)),
         field(6, "response_body", T::Always, H::Text(&Text::FREE)),
+        field(7, "dry_run", T::Always, H::Opaque(W::Varint)),
     ],
     oneofs: &[
         Oneof { name: "error_type", required: true, members: 0xd },
     ],
+    unreleased: 0x20,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_fault_v3_FaultAbort_HeaderAbort: Message = Message {
@@ -8652,7 +8773,7 @@ static envoy_extensions_filters_http_file_server_v3_FileServerConfig: Message = 
 static envoy_extensions_filters_http_file_server_v3_FileServerConfig_ContentTypesEntry: Message = Message {
     name: "envoy.extensions.filters.http.file_server.v3.FileServerConfig.ContentTypesEntry",
     fields: &[
-        field(1, "key", T::Always, H::Text(&TEXT_PATTERN_4)),
+        field(1, "key", T::Always, H::Text(&TEXT_PATTERN_5)),
         field(2, "value", T::Always, H::Text(&Text::FREE)),
     ],
     asked: 0x1,
@@ -8662,7 +8783,7 @@ static envoy_extensions_filters_http_file_server_v3_FileServerConfig_ContentType
 static envoy_extensions_filters_http_file_server_v3_FileServerConfig_DirectoryBehavior: Message = Message {
     name: "envoy.extensions.filters.http.file_server.v3.FileServerConfig.DirectoryBehavior",
     fields: &[
-        field(1, "default_file", T::Always, H::Text(&TEXT_PATTERN_5)),
+        field(1, "default_file", T::Always, H::Text(&TEXT_PATTERN_6)),
         field(2, "list", T::Optional, H::Message(&envoy_extensions_filters_http_file_server_v3_FileServerConfig_DirectoryBehavior_List)),
     ],
     asked: 0x1,
@@ -8771,10 +8892,16 @@ static envoy_extensions_filters_http_gcp_authn_v3_Audience: Message = Message {
 };
 static envoy_extensions_filters_http_gcp_authn_v3_Audience_AccessToken: Message = Message {
     name: "envoy.extensions.filters.http.gcp_authn.v3.Audience.AccessToken",
+    fields: &[
+        field(1, "scopes", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1_PATTERN_7)),
+    ],
     ..Message::FREE
 };
 static envoy_extensions_filters_http_gcp_authn_v3_Audience_BoundAccessToken: Message = Message {
     name: "envoy.extensions.filters.http.gcp_authn.v3.Audience.BoundAccessToken",
+    fields: &[
+        field(1, "scopes", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1_PATTERN_7)),
+    ],
     ..Message::FREE
 };
 static envoy_extensions_filters_http_gcp_authn_v3_Audience_BoundJwt: Message = Message {
@@ -9040,6 +9167,7 @@ static envoy_extensions_filters_http_header_mutation_v3_Mutations: Message = Mes
         field(3, "query_parameter_mutations", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_KeyValueMutation)),
         field(4, "response_trailers_mutations", T::Many(&Items::FREE), H::Message(&envoy_config_common_mutation_rules_v3_HeaderMutation)),
         field(5, "request_trailers_mutations", T::Many(&Items::FREE), H::Message(&envoy_config_common_mutation_rules_v3_HeaderMutation)),
+        field(6, "formatters", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
     ],
     ..Message::FREE
 };
@@ -9297,11 +9425,13 @@ static envoy_extensions_filters_http_jwt_authn_v3_JwtProvider: Message = Message
         field(18, "normalize_payload_in_metadata", T::Optional, H::Message(&envoy_extensions_filters_http_jwt_authn_v3_JwtProvider_NormalizePayload)),
         field(19, "subjects", T::Optional, H::Message(&envoy_type_matcher_v3_StringMatcher)),
         field(21, "max_lifetime", T::Optional, H::Message(&google_protobuf_Duration)),
+        field(22, "allowed_algorithms", T::Many(&Items::FREE), H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_JWT_AUTHN_V3_JWTPROVIDER_ALGORITHM)),
     ],
     oneofs: &[
         Oneof { name: "jwks_source_specifier", required: true, members: 0xc },
     ],
     asked: 0x40,
+    unreleased: 0x10000,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_jwt_authn_v3_JwtProvider_NormalizePayload: Message = Message {
@@ -9414,8 +9544,10 @@ static envoy_extensions_filters_http_local_ratelimit_v3_LocalRateLimit: Message 
         field(16, "local_cluster_rate_limit", T::Optional, H::Message(&envoy_extensions_common_ratelimit_v3_LocalClusterRateLimit)),
         field(17, "rate_limits", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RateLimit)),
         field(18, "max_dynamic_descriptors", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_1))),
+        field(20, "rate_limits_override_option", T::Always, H::Enum(&ENUM_EXTENSIONS_COMMON_RATELIMIT_V3_RATELIMITSOVERRIDEOPTION)),
     ],
-    asked: 0x681,
+    asked: 0x8681,
+    unreleased: 0x8000,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_lua_v3_Lua: Message = Message {
@@ -9429,6 +9561,7 @@ static envoy_extensions_filters_http_lua_v3_Lua: Message = Message {
         field(6, "filter_context", T::Optional, H::Message(&google_protobuf_Struct)),
         field(7, "package_paths", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1)),
         field(8, "package_cpaths", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1)),
+        field(9, "shared_vm_id", T::Always, H::Text(&Text::FREE)),
     ],
     ..Message::FREE
 };
@@ -9441,6 +9574,7 @@ static envoy_extensions_filters_http_lua_v3_LuaPerRoute: Message = Message {
         field(4, "filter_context", T::Optional, H::Message(&google_protobuf_Struct)),
         field(5, "package_paths", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1)),
         field(6, "package_cpaths", T::Many(&Items::FREE), H::Text(&TEXT_MIN_LEN_1)),
+        field(7, "shared_vm_id", T::Always, H::Text(&Text::FREE)),
     ],
     oneofs: &[
         Oneof { name: "override", required: false, members: 0x7 },
@@ -9455,6 +9589,15 @@ static envoy_extensions_filters_http_lua_v3_Lua_SourceCodesEntry: Message = Mess
     ],
     asked: 0x2,
     entry: true,
+    ..Message::FREE
+};
+static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_CacheConfig: Message = Message {
+    name: "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.CacheConfig",
+    fields: &[
+        field(1, "ttl", T::Optional, H::Duration(&NANOS_GTE_0)),
+        field(2, "cache_scope", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_JSON_REST_BRIDGE_V3_CACHESCOPE)),
+    ],
+    asked: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_HttpRule: Message = Message {
@@ -9499,6 +9642,16 @@ static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpJsonRestBridgePe
     ],
     ..Message::FREE
 };
+static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpParamHeader: Message = Message {
+    name: "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.McpParamHeader",
+    fields: &[
+        field(1, "name", T::Always, H::Text(&TEXT_MIN_LEN_1_HEADERNAME)),
+        field(2, "property_path", T::Many(&ITEMS_1), H::Text(&Text::FREE)),
+        field(3, "type", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_JSON_REST_BRIDGE_V3_MCPPARAMHEADER_TYPE)),
+    ],
+    asked: 0x7,
+    ..Message::FREE
+};
 static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpServerInfo: Message = Message {
     name: "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.McpServerInfo",
     fields: &[
@@ -9513,6 +9666,7 @@ static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ServerInfo: Message
         field(1, "max_supported_protocol_version", T::Optional, H::Wrapped(&H::Text(&TEXT_2025_11_25_2026_07_28))),
         field(2, "description", T::Always, H::Text(&Text::FREE)),
         field(3, "fallback_protocol_version", T::Optional, H::Message(&google_protobuf_StringValue)),
+        field(4, "server_discovery_cache_config", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_json_rest_bridge_v3_CacheConfig)),
     ],
     ..Message::FREE
 };
@@ -9536,12 +9690,18 @@ static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ToolConfig: Message
         field(2, "http_rule", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_json_rest_bridge_v3_HttpRule)),
         field(3, "tool_list_config", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ToolsListSpecificConfig)),
         field(5, "server_info", T::Many(&Items::FREE), H::Message(&envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpServerInfo)),
+        field(6, "mcp_param_headers", T::Many(&Items::FREE), H::Message(&envoy_extensions_filters_http_mcp_json_rest_bridge_v3_McpParamHeader)),
     ],
     asked: 0x1,
+    unreleased: 0x10,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ToolsListLocal: Message = Message {
     name: "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.ToolsListLocal",
+    fields: &[
+        field(1, "cache_config", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_json_rest_bridge_v3_CacheConfig)),
+    ],
+    unreleased: 0x1,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_mcp_json_rest_bridge_v3_ToolsListSpecificConfig: Message = Message {
@@ -9586,6 +9746,16 @@ static envoy_extensions_filters_http_mcp_router_v3_McpRouter: Message = Message 
     fields: &[
         field(1, "servers", T::Many(&Items::FREE), H::Message(&envoy_extensions_filters_http_mcp_router_v3_McpRouter_McpBackend)),
         field(2, "session_identity", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_router_v3_SessionIdentity)),
+        field(4, "session_signing_key", T::Optional, H::Message(&envoy_config_core_v3_DataSource)),
+    ],
+    unreleased: 0x4,
+    ..Message::FREE
+};
+static envoy_extensions_filters_http_mcp_router_v3_McpRouter_HeaderForwarding: Message = Message {
+    name: "envoy.extensions.filters.http.mcp_router.v3.McpRouter.HeaderForwarding",
+    fields: &[
+        field(2, "allowed_headers", T::Optional, H::Message(&envoy_type_matcher_v3_ListStringMatcher)),
+        field(3, "disallowed_headers", T::Optional, H::Message(&envoy_type_matcher_v3_ListStringMatcher)),
     ],
     ..Message::FREE
 };
@@ -9594,6 +9764,7 @@ static envoy_extensions_filters_http_mcp_router_v3_McpRouter_McpBackend: Message
     fields: &[
         field(1, "name", T::Always, H::Text(&Text::FREE)),
         field(2, "mcp_cluster", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_router_v3_McpRouter_McpCluster)),
+        field(3, "header_forwarding", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_router_v3_McpRouter_HeaderForwarding)),
     ],
     ..Message::FREE
 };
@@ -9629,13 +9800,14 @@ static envoy_extensions_filters_http_mcp_v3_Mcp: Message = Message {
     name: "envoy.extensions.filters.http.mcp.v3.Mcp",
     fields: &[
         field(1, "traffic_mode", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_TRAFFICMODE)),
-        field(3, "max_request_body_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_LTE_10485760))),
+        field(3, "max_request_body_size", T::Optional, H::Message(&google_protobuf_UInt32Value)),
         field(4, "parser_config", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_v3_ParserConfig)),
         field(5, "request_storage_mode", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_REQUESTSTORAGEMODE)),
         field(6, "propagate_trace_context", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_v3_Mcp_TraceContextPropagationConfig)),
         field(7, "propagate_baggage", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_v3_Mcp_BaggagePropagationConfig)),
         field(8, "reject_duplicate_keys", T::Optional, H::Message(&google_protobuf_BoolValue)),
         field(9, "attribute_source", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_ATTRIBUTESOURCE)),
+        field(11, "max_supported_protocol_version", T::Optional, H::Message(&google_protobuf_StringValue)),
     ],
     asked: 0x89,
     ..Message::FREE
@@ -9644,11 +9816,14 @@ static envoy_extensions_filters_http_mcp_v3_McpOverride: Message = Message {
     name: "envoy.extensions.filters.http.mcp.v3.McpOverride",
     fields: &[
         field(1, "traffic_mode", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_TRAFFICMODE)),
-        field(2, "max_request_body_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_LTE_10485760))),
+        field(2, "max_request_body_size", T::Optional, H::Message(&google_protobuf_UInt32Value)),
         field(4, "parser_config", T::Optional, H::Message(&envoy_extensions_filters_http_mcp_v3_ParserConfig)),
         field(5, "request_storage_mode", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_MCP_V3_MCP_REQUESTSTORAGEMODE)),
+        field(7, "clear_route_cache_override", T::Optional, H::Message(&google_protobuf_BoolValue)),
+        field(8, "reject_duplicate_keys_override", T::Optional, H::Message(&google_protobuf_BoolValue)),
     ],
     asked: 0x9,
+    unreleased: 0x30,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_mcp_v3_Mcp_BaggagePropagationConfig: Message = Message {
@@ -9657,6 +9832,10 @@ static envoy_extensions_filters_http_mcp_v3_Mcp_BaggagePropagationConfig: Messag
 };
 static envoy_extensions_filters_http_mcp_v3_Mcp_TraceContextPropagationConfig: Message = Message {
     name: "envoy.extensions.filters.http.mcp.v3.Mcp.TraceContextPropagationConfig",
+    fields: &[
+        field(1, "mode", T::Always, H::Opaque(W::Varint)),
+    ],
+    unreleased: 0x1,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_mcp_v3_ParserConfig: Message = Message {
@@ -9689,7 +9868,7 @@ static envoy_extensions_filters_http_oauth2_v3_CookieConfig: Message = Message {
     name: "envoy.extensions.filters.http.oauth2.v3.CookieConfig",
     fields: &[
         field(1, "same_site", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_OAUTH2_V3_COOKIECONFIG_SAMESITE)),
-        field(2, "path", T::Always, H::Text(&TEXT_PATTERN_6)),
+        field(2, "path", T::Always, H::Text(&TEXT_PATTERN_8)),
     ],
     asked: 0x3,
     ..Message::FREE
@@ -9743,6 +9922,7 @@ static envoy_extensions_filters_http_oauth2_v3_OAuth2Config: Message = Message {
         field(31, "forward_id_token", T::Optional, H::Message(&envoy_extensions_filters_http_oauth2_v3_OAuth2TokenForwarding)),
         field(32, "private_key_jwt_config", T::Optional, H::Message(&envoy_extensions_filters_http_oauth2_v3_PrivateKeyJwtConfig)),
         field(33, "post_logout_redirect_uri", T::Optional, H::Message(&envoy_extensions_filters_http_oauth2_v3_PostLogoutRedirectUri)),
+        field(34, "token_cookie_chunking", T::Optional, H::Message(&envoy_extensions_filters_http_oauth2_v3_TokenCookieChunking)),
     ],
     asked: 0x23e,
     ..Message::FREE
@@ -9754,7 +9934,7 @@ static envoy_extensions_filters_http_oauth2_v3_OAuth2Credentials: Message = Mess
         field(2, "token_secret", T::Optional, H::Message(&envoy_extensions_transport_sockets_tls_v3_SdsSecretConfig)),
         field(3, "hmac_secret", T::Optional, H::Message(&envoy_extensions_transport_sockets_tls_v3_SdsSecretConfig)),
         field(4, "cookie_names", T::Optional, H::Message(&envoy_extensions_filters_http_oauth2_v3_OAuth2Credentials_CookieNames)),
-        field(5, "cookie_domain", T::Always, H::Text(&TEXT_PATTERN_7)),
+        field(5, "cookie_domain", T::Always, H::Text(&TEXT_PATTERN_9)),
     ],
     oneofs: &[
         Oneof { name: "token_formation", required: true, members: 0x4 },
@@ -9813,6 +9993,14 @@ static envoy_extensions_filters_http_oauth2_v3_PrivateKeyJwtConfig: Message = Me
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_filters_http_oauth2_v3_TokenCookieChunking: Message = Message {
+    name: "envoy.extensions.filters.http.oauth2.v3.TokenCookieChunking",
+    fields: &[
+        field(1, "max_cookie_size", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_512_LTE_4096))),
+        field(2, "max_chunks", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_2_LTE_16))),
+    ],
+    ..Message::FREE
+};
 static envoy_extensions_filters_http_on_demand_v3_OnDemand: Message = Message {
     name: "envoy.extensions.filters.http.on_demand.v3.OnDemand",
     fields: &[
@@ -9838,6 +10026,25 @@ static envoy_extensions_filters_http_on_demand_v3_PerRouteConfig: Message = Mess
 };
 static envoy_extensions_filters_http_original_src_v3_OriginalSrc: Message = Message {
     name: "envoy.extensions.filters.http.original_src.v3.OriginalSrc",
+    ..Message::FREE
+};
+static envoy_extensions_filters_http_priority_load_shed_v3_PriorityLoadShed: Message = Message {
+    name: "envoy.extensions.filters.http.priority_load_shed.v3.PriorityLoadShed",
+    fields: &[
+        field(1, "header_name", T::Always, H::Text(&TEXT_MIN_LEN_1_LINE)),
+        field(2, "buckets", T::Many(&ITEMS_1), H::Message(&envoy_extensions_filters_http_priority_load_shed_v3_PriorityLoadShed_Bucket)),
+        field(3, "default_load_shed_point", T::Always, H::Text(&Text::FREE)),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
+static envoy_extensions_filters_http_priority_load_shed_v3_PriorityLoadShed_Bucket: Message = Message {
+    name: "envoy.extensions.filters.http.priority_load_shed.v3.PriorityLoadShed.Bucket",
+    fields: &[
+        field(1, "value_range", T::Optional, H::Message(&envoy_type_v3_Int32Range)),
+        field(2, "load_shed_point", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+    ],
+    asked: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_proto_api_scrubber_v3_DescriptorSet: Message = Message {
@@ -10103,8 +10310,10 @@ static envoy_extensions_filters_http_ratelimit_v3_RateLimit: Message = Message {
         field(16, "failure_mode_deny_percent", T::Optional, H::Message(&envoy_config_core_v3_RuntimeFractionalPercent)),
         field(17, "rate_limits", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RateLimit)),
         field(18, "metadata_namespace", T::Always, H::Text(&Text::FREE)),
+        field(20, "rate_limits_override_option", T::Always, H::Enum(&ENUM_EXTENSIONS_COMMON_RATELIMIT_V3_RATELIMITSOVERRIDEOPTION)),
     ],
-    asked: 0x37,
+    asked: 0x8037,
+    unreleased: 0x8000,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_ratelimit_v3_RateLimitPerRoute: Message = Message {
@@ -10114,8 +10323,10 @@ static envoy_extensions_filters_http_ratelimit_v3_RateLimitPerRoute: Message = M
         field(2, "override_option", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_RATELIMIT_V3_RATELIMITPERROUTE_OVERRIDEOPTIONS)),
         field(3, "rate_limits", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RateLimit)),
         field(4, "domain", T::Always, H::Text(&Text::FREE)),
+        field(5, "rate_limits_override_option", T::Always, H::Enum(&ENUM_EXTENSIONS_COMMON_RATELIMIT_V3_RATELIMITSOVERRIDEOPTION)),
     ],
-    asked: 0x3,
+    asked: 0x13,
+    unreleased: 0x10,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_rbac_v3_RBAC: Message = Message {
@@ -10160,7 +10371,10 @@ static envoy_extensions_filters_http_set_filter_state_v3_Config: Message = Messa
     name: "envoy.extensions.filters.http.set_filter_state.v3.Config",
     fields: &[
         field(1, "on_request_headers", T::Many(&Items::FREE), H::Message(&envoy_extensions_filters_common_set_filter_state_v3_FilterStateValue)),
+        field(3, "life_span", T::Always, H::Enum(&ENUM_EXTENSIONS_FILTERS_HTTP_SET_FILTER_STATE_V3_CONFIG_LIFESPAN)),
     ],
+    asked: 0x2,
+    unreleased: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_set_metadata_v3_Config: Message = Message {
@@ -10172,14 +10386,24 @@ static envoy_extensions_filters_http_set_metadata_v3_Config: Message = Message {
     ],
     ..Message::FREE
 };
+static envoy_extensions_filters_http_set_metadata_v3_FilterStateSource: Message = Message {
+    name: "envoy.extensions.filters.http.set_metadata.v3.FilterStateSource",
+    fields: &[
+        field(1, "key", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
 static envoy_extensions_filters_http_set_metadata_v3_Metadata: Message = Message {
     name: "envoy.extensions.filters.http.set_metadata.v3.Metadata",
     fields: &[
         field(1, "metadata_namespace", T::Always, H::Text(&TEXT_MIN_LEN_1)),
         field(3, "value", T::Optional, H::Message(&google_protobuf_Struct)),
         field(4, "typed_value", T::Optional, H::Any),
+        field(5, "filter_state", T::Optional, H::Message(&envoy_extensions_filters_http_set_metadata_v3_FilterStateSource)),
     ],
     asked: 0x1,
+    unreleased: 0x8,
     ..Message::FREE
 };
 static envoy_extensions_filters_http_sse_to_metadata_v3_SseToMetadata: Message = Message {
@@ -10525,6 +10749,16 @@ static envoy_extensions_filters_network_dynamic_modules_v3_DynamicModuleNetworkF
         field(1, "dynamic_module_config", T::Optional, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
         field(2, "filter_name", T::Always, H::Text(&Text::FREE)),
         field(3, "filter_config", T::Optional, H::Any),
+        field(5, "access_log", T::Many(&Items::FREE), H::Message(&envoy_config_accesslog_v3_AccessLog)),
+        field(6, "access_log_options", T::Optional, H::Message(&envoy_extensions_filters_network_dynamic_modules_v3_DynamicModuleNetworkFilter_AccessLogOptions)),
+    ],
+    unreleased: 0x18,
+    ..Message::FREE
+};
+static envoy_extensions_filters_network_dynamic_modules_v3_DynamicModuleNetworkFilter_AccessLogOptions: Message = Message {
+    name: "envoy.extensions.filters.network.dynamic_modules.v3.DynamicModuleNetworkFilter.AccessLogOptions",
+    fields: &[
+        field(1, "access_log_flush_interval", T::Optional, H::Duration(&NANOS_GTE_1000000)),
     ],
     ..Message::FREE
 };
@@ -10542,8 +10776,10 @@ static envoy_extensions_filters_network_ext_authz_v3_ExtAuthz: Message = Message
         field(7, "bootstrap_metadata_labels_key", T::Always, H::Text(&Text::FREE)),
         field(10, "metadata_context_namespaces", T::Many(&Items::FREE), H::Text(&Text::FREE)),
         field(11, "typed_metadata_context_namespaces", T::Many(&Items::FREE), H::Text(&Text::FREE)),
+        field(13, "check_on_new_connection", T::Always, H::Opaque(W::Varint)),
     ],
     asked: 0x5,
+    unreleased: 0x80,
     ..Message::FREE
 };
 static envoy_extensions_filters_network_ext_proc_v3_MetadataOptions: Message = Message {
@@ -10551,7 +10787,9 @@ static envoy_extensions_filters_network_ext_proc_v3_MetadataOptions: Message = M
     fields: &[
         field(1, "forwarding_namespaces", T::Optional, H::Message(&envoy_extensions_filters_network_ext_proc_v3_MetadataOptions_MetadataNamespaces)),
         field(2, "receiving_namespaces", T::Optional, H::Message(&envoy_extensions_filters_network_ext_proc_v3_MetadataOptions_MetadataNamespaces)),
+        field(3, "send_once", T::Optional, H::Message(&google_protobuf_BoolValue)),
     ],
+    unreleased: 0x4,
     ..Message::FREE
 };
 static envoy_extensions_filters_network_ext_proc_v3_MetadataOptions_MetadataNamespaces: Message = Message {
@@ -10577,6 +10815,24 @@ static envoy_extensions_filters_network_ext_proc_v3_NetworkExternalProcessor: Me
 };
 static envoy_extensions_filters_network_ext_proc_v3_ProcessingMode: Message = Message {
     name: "envoy.extensions.filters.network.ext_proc.v3.ProcessingMode",
+    ..Message::FREE
+};
+static envoy_extensions_filters_network_fault_v3_FaultAbort: Message = Message {
+    name: "envoy.extensions.filters.network.fault.v3.FaultAbort",
+    fields: &[
+        field(1, "percentage", T::Optional, H::Message(&envoy_type_v3_FractionalPercent)),
+    ],
+    ..Message::FREE
+};
+static envoy_extensions_filters_network_fault_v3_NetworkFault: Message = Message {
+    name: "envoy.extensions.filters.network.fault.v3.NetworkFault",
+    fields: &[
+        field(1, "abort", T::Optional, H::Message(&envoy_extensions_filters_network_fault_v3_FaultAbort)),
+        field(2, "stat_prefix", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "abort_percent_runtime", T::Always, H::Text(&Text::FREE)),
+        field(4, "filter_metadata", T::Optional, H::Message(&google_protobuf_Struct)),
+    ],
+    asked: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_filters_network_generic_proxy_action_v3_RouteAction: Message = Message {
@@ -11161,7 +11417,10 @@ static envoy_extensions_filters_network_reverse_tunnel_v3_DrainAwareHttpConnecti
     name: "envoy.extensions.filters.network.reverse_tunnel.v3.DrainAwareHttpConnectionManager",
     fields: &[
         field(1, "hcm_config", T::Optional, H::Message(&envoy_extensions_filters_network_http_connection_manager_v3_HttpConnectionManager)),
+        field(3, "metadata_delay", T::Optional, H::Duration(&NANOS_GTE_0)),
+        field(4, "shutdown_notice_delay", T::Optional, H::Duration(&NANOS_GTE_0)),
     ],
+    unreleased: 0x6,
     ..Message::FREE
 };
 static envoy_extensions_filters_network_reverse_tunnel_v3_ReverseTunnel: Message = Message {
@@ -11173,6 +11432,7 @@ static envoy_extensions_filters_network_reverse_tunnel_v3_ReverseTunnel: Message
         field(5, "validation", T::Optional, H::Message(&envoy_extensions_filters_network_reverse_tunnel_v3_Validation)),
         field(6, "required_cluster_name", T::Always, H::Text(&TEXT_MAX_LEN_255_OR_EMPTY)),
         field(10, "jwt_validator", T::Optional, H::Message(&envoy_extensions_filters_common_jwks_v3_JwtHandshakeValidator)),
+        field(11, "handshake_timeout", T::Optional, H::Duration(&NANOS_GT_0_LTE_300000000000)),
     ],
     asked: 0x16,
     ..Message::FREE
@@ -11657,11 +11917,13 @@ static envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig: Message = Messa
         field(11, "session_filters", T::Many(&Items::FREE), H::Message(&envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_SessionFilter)),
         field(12, "tunneling_config", T::Optional, H::Message(&envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_UdpTunnelingConfig)),
         field(13, "access_log_options", T::Optional, H::Message(&envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_UdpAccessLogOptions)),
+        field(14, "upstream_packet_writer_config", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
     ],
     oneofs: &[
         Oneof { name: "route_specifier", required: true, members: 0x42 },
     ],
     asked: 0x1,
+    unreleased: 0x800,
     ..Message::FREE
 };
 static envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_HashPolicy: Message = Message {
@@ -11706,6 +11968,7 @@ static envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_UdpTunnelingConf
         field(7, "retry_options", T::Optional, H::Message(&envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_UdpTunnelingConfig_RetryOptions)),
         field(8, "headers_to_add", T::Many(&ITEMS_0_1000), H::Message(&envoy_config_core_v3_HeaderValueOption)),
         field(9, "buffer_options", T::Optional, H::Message(&envoy_extensions_filters_udp_udp_proxy_v3_UdpProxyConfig_UdpTunnelingConfig_BufferOptions)),
+        field(12, "formatters", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
     ],
     asked: 0xd,
     ..Message::FREE
@@ -11796,7 +12059,20 @@ static envoy_extensions_geoip_providers_common_v3_CommonGeoipProviderConfig_Geol
         field(10, "isp", T::Always, H::Text(&Text::FREE)),
         field(11, "apple_private_relay", T::Always, H::Text(&Text::FREE)),
         field(12, "asn_org", T::Always, H::Text(&Text::FREE)),
+        field(13, "city_geoname_id", T::Always, H::Text(&Text::FREE)),
+        field(14, "latitude", T::Always, H::Text(&Text::FREE)),
+        field(15, "longitude", T::Always, H::Text(&Text::FREE)),
+        field(16, "time_zone", T::Always, H::Text(&Text::FREE)),
+        field(17, "postal_code", T::Always, H::Text(&Text::FREE)),
+        field(18, "region_name", T::Always, H::Text(&Text::FREE)),
+        field(19, "region_geoname_id", T::Always, H::Text(&Text::FREE)),
+        field(20, "subregion_geoname_id", T::Always, H::Text(&Text::FREE)),
+        field(21, "country_geoname_id", T::Always, H::Text(&Text::FREE)),
+        field(22, "continent_geoname_id", T::Always, H::Text(&Text::FREE)),
+        field(23, "metro_code", T::Always, H::Text(&Text::FREE)),
+        field(24, "country_name", T::Always, H::Text(&Text::FREE)),
     ],
+    unreleased: 0xfff000,
     ..Message::FREE
 };
 static envoy_extensions_geoip_providers_common_v3_CommonGeoipProviderConfig_GeolocationHeadersToAdd: Message = Message {
@@ -11822,12 +12098,12 @@ static envoy_extensions_geoip_providers_common_v3_CommonGeoipProviderConfig_Geol
 static envoy_extensions_geoip_providers_maxmind_v3_MaxMindConfig: Message = Message {
     name: "envoy.extensions.geoip_providers.maxmind.v3.MaxMindConfig",
     fields: &[
-        field(1, "city_db_path", T::Always, H::Text(&TEXT_PATTERN_8)),
-        field(2, "asn_db_path", T::Always, H::Text(&TEXT_PATTERN_8)),
-        field(3, "anon_db_path", T::Always, H::Text(&TEXT_PATTERN_8)),
+        field(1, "city_db_path", T::Always, H::Text(&TEXT_PATTERN_10)),
+        field(2, "asn_db_path", T::Always, H::Text(&TEXT_PATTERN_10)),
+        field(3, "anon_db_path", T::Always, H::Text(&TEXT_PATTERN_10)),
         field(4, "common_provider_config", T::Required, H::Message(&envoy_extensions_geoip_providers_common_v3_CommonGeoipProviderConfig)),
-        field(5, "isp_db_path", T::Always, H::Text(&TEXT_PATTERN_8)),
-        field(6, "country_db_path", T::Always, H::Text(&TEXT_PATTERN_8)),
+        field(5, "isp_db_path", T::Always, H::Text(&TEXT_PATTERN_10)),
+        field(6, "country_db_path", T::Always, H::Text(&TEXT_PATTERN_10)),
     ],
     asked: 0x3f,
     ..Message::FREE
@@ -11963,11 +12239,89 @@ static envoy_extensions_health_checkers_udp_v3_UdpHealthCheck: Message = Message
     asked: 0x3,
     ..Message::FREE
 };
+static envoy_extensions_http_ai_filters_model_router_v3_Model: Message = Message {
+    name: "envoy.extensions.http.ai_filters.model_router.v3.Model",
+    fields: &[
+        field(1, "name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "provider", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "model", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(4, "api_key", T::Optional, H::Message(&envoy_config_core_v3_DataSource)),
+    ],
+    asked: 0x7,
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_model_router_v3_ModelRouter: Message = Message {
+    name: "envoy.extensions.http.ai_filters.model_router.v3.ModelRouter",
+    fields: &[
+        field(1, "providers", T::Many(&Items::FREE), H::Message(&envoy_extensions_http_ai_filters_model_router_v3_Provider)),
+        field(2, "models", T::Many(&Items::FREE), H::Message(&envoy_extensions_http_ai_filters_model_router_v3_Model)),
+        field(3, "routes", T::Many(&Items::FREE), H::Message(&envoy_extensions_http_ai_filters_model_router_v3_RoutingEntry)),
+    ],
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_model_router_v3_Provider: Message = Message {
+    name: "envoy.extensions.http.ai_filters.model_router.v3.Provider",
+    fields: &[
+        field(1, "name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "llm_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_LLMPROTOCOL)),
+        field(3, "host_and_port", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(4, "binding", T::Optional, H::Message(&envoy_type_ai_v3_LLMBinding)),
+    ],
+    asked: 0x7,
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_model_router_v3_RoutingEntry: Message = Message {
+    name: "envoy.extensions.http.ai_filters.model_router.v3.RoutingEntry",
+    fields: &[
+        field(1, "requested_model", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "targets", T::Many(&ITEMS_1), H::Message(&envoy_extensions_http_ai_filters_model_router_v3_RoutingTarget)),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_model_router_v3_RoutingTarget: Message = Message {
+    name: "envoy.extensions.http.ai_filters.model_router.v3.RoutingTarget",
+    fields: &[
+        field(1, "model", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
 static envoy_extensions_http_ai_filters_request_info_v3_RequestInfo: Message = Message {
     name: "envoy.extensions.http.ai_filters.request_info.v3.RequestInfo",
     fields: &[
         field(1, "metadata_namespace", T::Always, H::Text(&Text::FREE)),
+        field(2, "token_estimation", T::Optional, H::Message(&envoy_extensions_http_ai_filters_request_info_v3_RequestInfo_TokenEstimation)),
     ],
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_request_info_v3_RequestInfo_TokenEstimation: Message = Message {
+    name: "envoy.extensions.http.ai_filters.request_info.v3.RequestInfo.TokenEstimation",
+    fields: &[
+        field(1, "tokens_per_byte", T::Always, H::Real(R::F64, &REAL_GT_0_0_LTE_1_0)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_route_selector_v3_RouteSelector: Message = Message {
+    name: "envoy.extensions.http.ai_filters.route_selector.v3.RouteSelector",
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_schema_validation_v3_SchemaValidation: Message = Message {
+    name: "envoy.extensions.http.ai_filters.schema_validation.v3.SchemaValidation",
+    fields: &[
+        field(1, "default_llm_protocol", T::Always, H::Enum(&ENUM_TYPE_AI_V3_LLMPROTOCOL)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_http_ai_filters_transcoder_v3_Transcoder: Message = Message {
+    name: "envoy.extensions.http.ai_filters.transcoder.v3.Transcoder",
+    fields: &[
+        field(1, "request_handling", T::Always, H::Enum(&ENUM_EXTENSIONS_HTTP_AI_FILTERS_TRANSCODER_V3_TRANSCODER_DIRECTION)),
+        field(2, "response_handling", T::Always, H::Enum(&ENUM_EXTENSIONS_HTTP_AI_FILTERS_TRANSCODER_V3_TRANSCODER_DIRECTION)),
+    ],
+    asked: 0x3,
     ..Message::FREE
 };
 static envoy_extensions_http_cache_file_system_http_cache_v3_FileSystemHttpCacheConfig: Message = Message {
@@ -12050,8 +12404,10 @@ static envoy_extensions_http_early_header_mutation_header_mutation_v3_HeaderMuta
     name: "envoy.extensions.http.early_header_mutation.header_mutation.v3.HeaderMutation",
     fields: &[
         field(1, "mutations", T::Many(&ITEMS_1), H::Message(&envoy_config_common_mutation_rules_v3_HeaderMutation)),
+        field(2, "formatters", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
     ],
     asked: 0x1,
+    unreleased: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_http_ext_proc_processing_request_modifiers_mapped_attribute_builder_v3_MappedAttributeBuilder: Message = Message {
@@ -12163,9 +12519,9 @@ static envoy_extensions_http_injected_credentials_oauth2_v3_OAuth2_ClientCredent
     name: "envoy.extensions.http.injected_credentials.oauth2.v3.OAuth2.ClientCredentials",
     fields: &[
         field(1, "client_id", T::Always, H::Text(&TEXT_MIN_LEN_1)),
-        field(2, "client_secret", T::Required, H::Message(&envoy_extensions_transport_sockets_tls_v3_SdsSecretConfig)),
+        field(2, "client_secret", T::Optional, H::Message(&envoy_extensions_transport_sockets_tls_v3_SdsSecretConfig)),
     ],
-    asked: 0x3,
+    asked: 0x1,
     ..Message::FREE
 };
 static envoy_extensions_http_injected_credentials_oauth2_v3_OAuth2_EndpointParameter: Message = Message {
@@ -12266,6 +12622,17 @@ static envoy_extensions_key_value_file_based_v3_FileBasedKeyValueStoreConfig: Me
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_load_balancing_policies_autosharding_v3_Autosharding: Message = Message {
+    name: "envoy.extensions.load_balancing_policies.autosharding.v3.Autosharding",
+    fields: &[
+        field(1, "grpc_service", T::Required, H::Message(&envoy_config_core_v3_GrpcService)),
+        field(2, "autosharding_target", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "key_header_name", T::Always, H::Text(&TEXT_MIN_LEN_1_LINE)),
+        field(5, "initial_assignment_timeout", T::Optional, H::Duration(&NANOS_GT_0)),
+    ],
+    asked: 0x7,
+    ..Message::FREE
+};
 static envoy_extensions_load_balancing_policies_client_side_weighted_round_robin_v3_ClientSideWeightedRoundRobin: Message = Message {
     name: "envoy.extensions.load_balancing_policies.client_side_weighted_round_robin.v3.ClientSideWeightedRoundRobin",
     fields: &[
@@ -12353,6 +12720,18 @@ static envoy_extensions_load_balancing_policies_dynamic_modules_v3_DynamicModule
     asked: 0x3,
     ..Message::FREE
 };
+static envoy_extensions_load_balancing_policies_host_allowlist_v3_HostAllowlist: Message = Message {
+    name: "envoy.extensions.load_balancing_policies.host_allowlist.v3.HostAllowlist",
+    fields: &[
+        field(1, "metadata_namespace", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "metadata_key", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "host_metadata_namespace", T::Always, H::Text(&Text::FREE)),
+        field(4, "host_metadata_keys", T::Many(&ITEMS_1), H::Text(&Text::FREE)),
+        field(6, "child_policy", T::Required, H::Message(&envoy_config_cluster_v3_LoadBalancingPolicy)),
+    ],
+    asked: 0x1b,
+    ..Message::FREE
+};
 static envoy_extensions_load_balancing_policies_least_request_v3_LeastRequest: Message = Message {
     name: "envoy.extensions.load_balancing_policies.least_request.v3.LeastRequest",
     fields: &[
@@ -12378,6 +12757,7 @@ static envoy_extensions_load_balancing_policies_load_aware_locality_v3_LoadAware
         field(7, "weight_expiration_period", T::Optional, H::Duration(&NANOS_GTE_0)),
         field(8, "enable_oob_load_report", T::Optional, H::Message(&google_protobuf_BoolValue)),
         field(9, "oob_reporting_period", T::Optional, H::Message(&google_protobuf_Duration)),
+        field(10, "oob_reporting_config", T::Optional, H::Message(&envoy_extensions_load_balancing_policies_common_v3_OrcaOobReportingConfig)),
     ],
     asked: 0x1,
     ..Message::FREE
@@ -12477,6 +12857,16 @@ static envoy_extensions_load_balancing_policies_wrr_locality_v3_WrrLocality: Mes
     name: "envoy.extensions.load_balancing_policies.wrr_locality.v3.WrrLocality",
     fields: &[
         field(1, "endpoint_picking_policy", T::Required, H::Message(&envoy_config_cluster_v3_LoadBalancingPolicy)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_local_address_selectors_dynamic_modules_v3_DynamicModuleLocalAddressSelector: Message = Message {
+    name: "envoy.extensions.local_address_selectors.dynamic_modules.v3.DynamicModuleLocalAddressSelector",
+    fields: &[
+        field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
+        field(2, "selector_name", T::Always, H::Text(&Text::FREE)),
+        field(3, "selector_config", T::Optional, H::Any),
     ],
     asked: 0x1,
     ..Message::FREE
@@ -12716,6 +13106,14 @@ static envoy_extensions_matching_input_matchers_runtime_fraction_v3_RuntimeFract
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_matching_input_matchers_uri_template_v3_UriTemplate: Message = Message {
+    name: "envoy.extensions.matching.input_matchers.uri_template.v3.UriTemplate",
+    fields: &[
+        field(1, "path_template", T::Always, H::Text(&TEXT_MIN_LEN_1_MAX_LEN_256)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
 static envoy_extensions_network_dns_resolver_apple_v3_AppleDnsResolverConfig: Message = Message {
     name: "envoy.extensions.network.dns_resolver.apple.v3.AppleDnsResolverConfig",
     ..Message::FREE
@@ -12795,7 +13193,7 @@ static envoy_extensions_network_socket_interface_v3_IoUringOptions: Message = Me
     fields: &[
         field(1, "io_uring_size", T::Optional, H::Message(&google_protobuf_UInt32Value)),
         field(3, "read_buffer_size", T::Optional, H::Message(&google_protobuf_UInt32Value)),
-        field(4, "write_timeout_ms", T::Optional, H::Message(&google_protobuf_UInt32Value)),
+        field(4, "write_timeout_ms", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GT_0))),
         field(5, "write_high_watermark_bytes", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_4096))),
         field(6, "write_low_watermark_bytes", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_1024))),
     ],
@@ -12847,6 +13245,14 @@ static envoy_extensions_path_rewrite_uri_template_v3_UriTemplateRewriteConfig: M
     name: "envoy.extensions.path.rewrite.uri_template.v3.UriTemplateRewriteConfig",
     fields: &[
         field(1, "path_template_rewrite", T::Always, H::Text(&TEXT_MIN_LEN_1_MAX_LEN_256)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_queue_policy_adaptive_lifo_v3_AdaptiveLifoQueuePolicyConfig: Message = Message {
+    name: "envoy.extensions.queue_policy.adaptive_lifo.v3.AdaptiveLifoQueuePolicyConfig",
+    fields: &[
+        field(1, "high_watermark", T::Always, H::Integer(I::U32, &INTEGER_GT_0)),
     ],
     asked: 0x1,
     ..Message::FREE
@@ -13006,6 +13412,16 @@ static envoy_extensions_resource_monitors_downstream_connections_v3_DownstreamCo
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_resource_monitors_dynamic_modules_v3_DynamicModuleResourceMonitor: Message = Message {
+    name: "envoy.extensions.resource_monitors.dynamic_modules.v3.DynamicModuleResourceMonitor",
+    fields: &[
+        field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
+        field(2, "resource_monitor_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "resource_monitor_config", T::Optional, H::Any),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
 static envoy_extensions_resource_monitors_fixed_heap_v3_FixedHeapConfig: Message = Message {
     name: "envoy.extensions.resource_monitors.fixed_heap.v3.FixedHeapConfig",
     fields: &[
@@ -13100,6 +13516,113 @@ static envoy_extensions_router_cluster_specifiers_matcher_v3_MatcherClusterSpeci
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_router_cluster_specifiers_priority_group_v3_ClusterWeight: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.ClusterWeight",
+    fields: &[
+        field(1, "cluster_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "weight", T::Required, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_1))),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
+static envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroup: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroup",
+    fields: &[
+        field(1, "name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "clusters", T::Many(&ITEMS_1), H::Message(&envoy_extensions_router_cluster_specifiers_priority_group_v3_ClusterWeight)),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
+static envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroupClusterSpecifier: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier",
+    fields: &[
+        field(1, "priority_groups", T::Many(&ITEMS_1), H::Message(&envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroup)),
+        field(2, "override_metadata_namespace", T::Always, H::Text(&Text::FREE)),
+        field(3, "header_name", T::Optional, H::Text(&TEXT_LINE)),
+        field(4, "use_hash_policy", T::Optional, H::Message(&google_protobuf_BoolValue)),
+    ],
+    oneofs: &[
+        Oneof { name: "random_value_specifier", required: false, members: 0xc },
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroupsOverride: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupsOverride",
+    fields: &[
+        field(1, "priority_groups", T::Many(&Items::FREE), H::Message(&envoy_extensions_router_cluster_specifiers_priority_group_v3_PriorityGroup)),
+    ],
+    ..Message::FREE
+};
+static envoy_extensions_router_route_specifiers_dynamic_modules_v3_BuiltRouteCache: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.BuiltRouteCache",
+    fields: &[
+        field(1, "max_entries_per_worker", T::Always, H::Integer(I::U32, &INTEGER_GT_0)),
+        field(2, "max_idle_time", T::Optional, H::Duration(&NANOS_GTE_1000000000)),
+        field(3, "verify_one_in", T::Optional, H::Message(&google_protobuf_UInt32Value)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_router_route_specifiers_dynamic_modules_v3_DynamicModuleRouteSpecifier: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.DynamicModuleRouteSpecifier",
+    fields: &[
+        field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
+        field(2, "specifier_name", T::Always, H::Text(&Text::FREE)),
+        field(3, "specifier_config", T::Optional, H::Any),
+        field(4, "stat_prefix", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(5, "route_templates", T::Many(&Items::FREE), H::Message(&envoy_extensions_router_route_specifiers_dynamic_modules_v3_RouteTemplate)),
+        field(6, "route_overrides", T::Many(&Items::FREE), H::Message(&envoy_extensions_router_route_specifiers_dynamic_modules_v3_RouteOverride)),
+        field(7, "runtime_fraction", T::Optional, H::Message(&envoy_config_core_v3_RuntimeFractionalPercent)),
+        field(8, "failure_policy", T::Always, H::Enum(&ENUM_EXTENSIONS_ROUTER_ROUTE_SPECIFIERS_DYNAMIC_MODULES_V3_FAILUREPOLICY)),
+        field(9, "validate_clusters", T::Optional, H::Message(&google_protobuf_BoolValue)),
+        field(10, "max_rewritten_path_bytes", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GT_0))),
+        field(11, "specifier_instance_id", T::Always, H::Text(&TEXT_MAX_LEN_256)),
+        field(12, "built_route_cache", T::Optional, H::Message(&envoy_extensions_router_route_specifiers_dynamic_modules_v3_BuiltRouteCache)),
+        field(13, "virtual_cluster_override", T::Optional, H::Message(&envoy_extensions_router_route_specifiers_dynamic_modules_v3_VirtualClusterOverride)),
+    ],
+    asked: 0x489,
+    unreleased: 0x1800,
+    ..Message::FREE
+};
+static envoy_extensions_router_route_specifiers_dynamic_modules_v3_RouteOverride: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteOverride",
+    fields: &[
+        field(1, "override_id", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "retry_policy", T::Optional, H::Message(&envoy_config_route_v3_RetryPolicy)),
+        field(3, "metadata_match", T::Optional, H::Message(&envoy_config_core_v3_Metadata)),
+        field(4, "request_mirror_policies", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RouteAction_RequestMirrorPolicy)),
+        field(5, "hash_policy", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RouteAction_HashPolicy)),
+        field(6, "hedge_policy", T::Optional, H::Message(&envoy_config_route_v3_HedgePolicy)),
+        field(7, "rate_limits", T::Many(&Items::FREE), H::Message(&envoy_config_route_v3_RateLimit)),
+        field(8, "cors", T::Optional, H::Message(&envoy_config_route_v3_CorsPolicy)),
+        field(9, "regex_rewrite", T::Optional, H::Message(&envoy_type_matcher_v3_RegexMatchAndSubstitute)),
+        field(10, "tracing", T::Optional, H::Message(&envoy_config_route_v3_Tracing)),
+        field(11, "metadata", T::Optional, H::Message(&envoy_config_core_v3_Metadata)),
+    ],
+    asked: 0x1,
+    ..Message::FREE
+};
+static envoy_extensions_router_route_specifiers_dynamic_modules_v3_RouteTemplate: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteTemplate",
+    fields: &[
+        field(1, "template_id", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "route", T::Required, H::Message(&envoy_config_route_v3_Route)),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
+static envoy_extensions_router_route_specifiers_dynamic_modules_v3_VirtualClusterOverride: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.VirtualClusterOverride",
+    fields: &[
+        field(1, "virtual_host_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "names", T::Many(&ITEMS_1), H::Text(&TEXT_MIN_LEN_1)),
+        field(4, "verify_one_in", T::Optional, H::Message(&google_protobuf_UInt32Value)),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
 static envoy_extensions_stat_sinks_dynamic_modules_v3_DynamicModuleStatsSink: Message = Message {
     name: "envoy.extensions.stat_sinks.dynamic_modules.v3.DynamicModuleStatsSink",
     fields: &[
@@ -13143,11 +13666,30 @@ static envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ConversionAction
     fields: &[
         field(2, "metric_name", T::Always, H::Text(&Text::FREE)),
         field(3, "static_metric_labels", T::Many(&Items::FREE), H::Message(&opentelemetry_proto_common_v1_KeyValue)),
+        field(4, "resource_conversion", T::Optional, H::Message(&envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ResourceConversion)),
     ],
+    unreleased: 0x4,
     ..Message::FREE
 };
 static envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_DropAction: Message = Message {
     name: "envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.DropAction",
+    ..Message::FREE
+};
+static envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ResourceConversion: Message = Message {
+    name: "envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ResourceConversion",
+    fields: &[
+        field(1, "static_resource_attributes", T::Many(&Items::FREE), H::Message(&opentelemetry_proto_common_v1_KeyValue)),
+        field(2, "tags_to_resource_attributes", T::Many(&Items::FREE), H::Message(&envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ResourceConversion_TagToResourceAttribute)),
+    ],
+    ..Message::FREE
+};
+static envoy_extensions_stat_sinks_open_telemetry_v3_SinkConfig_ResourceConversion_TagToResourceAttribute: Message = Message {
+    name: "envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ResourceConversion.TagToResourceAttribute",
+    fields: &[
+        field(1, "tag_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(2, "resource_attribute_key", T::Always, H::Text(&Text::FREE)),
+    ],
+    asked: 0x1,
     ..Message::FREE
 };
 static envoy_extensions_stat_sinks_wasm_v3_Wasm: Message = Message {
@@ -13397,6 +13939,17 @@ static envoy_extensions_transport_sockets_tls_cert_mappers_static_name_v3_Static
     asked: 0x1,
     ..Message::FREE
 };
+static envoy_extensions_transport_sockets_tls_cert_selectors_dynamic_modules_v3_DynamicModuleTlsCertificateSelector: Message = Message {
+    name: "envoy.extensions.transport_sockets.tls.cert_selectors.dynamic_modules.v3.DynamicModuleTlsCertificateSelector",
+    fields: &[
+        field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
+        field(2, "selector_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "selector_config", T::Optional, H::Any),
+        field(5, "dynamic_certificate_request_timeout", T::Optional, H::Duration(&NANOS_GTE_0)),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
 static envoy_extensions_transport_sockets_tls_cert_selectors_on_demand_secret_v3_Config: Message = Message {
     name: "envoy.extensions.transport_sockets.tls.cert_selectors.on_demand_secret.v3.Config",
     fields: &[
@@ -13413,6 +13966,16 @@ static envoy_extensions_transport_sockets_tls_cert_validator_dynamic_modules_v3_
         field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
         field(2, "validator_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
         field(3, "validator_config", T::Optional, H::Any),
+    ],
+    asked: 0x3,
+    ..Message::FREE
+};
+static envoy_extensions_transport_sockets_tls_handshakers_dynamic_modules_v3_DynamicModuleTlsHandshaker: Message = Message {
+    name: "envoy.extensions.transport_sockets.tls.handshakers.dynamic_modules.v3.DynamicModuleTlsHandshaker",
+    fields: &[
+        field(1, "dynamic_module_config", T::Required, H::Message(&envoy_extensions_dynamic_modules_v3_DynamicModuleConfig)),
+        field(2, "handshaker_name", T::Always, H::Text(&TEXT_MIN_LEN_1)),
+        field(3, "handshaker_config", T::Optional, H::Any),
     ],
     asked: 0x3,
     ..Message::FREE
@@ -13468,10 +14031,12 @@ static envoy_extensions_transport_sockets_tls_v3_CommonTlsContext: Message = Mes
         field(14, "tls_certificate_provider_instance", T::Optional, H::Message(&envoy_extensions_transport_sockets_tls_v3_CertificateProviderPluginInstance)),
         field(15, "key_log", T::Optional, H::Message(&envoy_extensions_transport_sockets_tls_v3_TlsKeyLog)),
         field(16, "custom_tls_certificate_selector", T::Optional, H::Message(&envoy_config_core_v3_TypedExtensionConfig)),
+        field(17, "max_send_fragment", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GTE_512_LTE_16384))),
     ],
     oneofs: &[
         Oneof { name: "validation_context_type", required: false, members: 0x564 },
     ],
+    unreleased: 0x8000,
     ..Message::FREE
 };
 static envoy_extensions_transport_sockets_tls_v3_CommonTlsContext_CertificateProvider: Message = Message {
@@ -13855,7 +14420,9 @@ static envoy_extensions_watchdog_backtrace_action_v3_BacktraceActionConfig: Mess
     name: "envoy.extensions.watchdog.backtrace_action.v3.BacktraceActionConfig",
     fields: &[
         field(1, "cooldown_duration", T::Optional, H::Message(&google_protobuf_Duration)),
+        field(2, "log_level", T::Always, H::Opaque(W::Varint)),
     ],
+    unreleased: 0x2,
     ..Message::FREE
 };
 static envoy_extensions_watchdog_profile_action_v3_ProfileActionConfig: Message = Message {
@@ -14672,7 +15239,9 @@ static envoy_service_ratelimit_v3_RateLimitResponse_DescriptorStatus: Message = 
         field(2, "current_limit", T::Optional, H::Message(&envoy_service_ratelimit_v3_RateLimitResponse_RateLimit)),
         field(4, "duration_until_reset", T::Optional, H::Message(&google_protobuf_Duration)),
         field(5, "quota", T::Optional, H::Message(&envoy_service_ratelimit_v3_RateLimitResponse_Quota)),
+        field(6, "shadow_over_limit", T::Always, H::Opaque(W::Varint)),
     ],
+    unreleased: 0x8,
     ..Message::FREE
 };
 static envoy_service_ratelimit_v3_RateLimitResponse_Quota: Message = Message {
@@ -14692,6 +15261,7 @@ static envoy_service_ratelimit_v3_RateLimitResponse_RateLimit: Message = Message
     name: "envoy.service.ratelimit.v3.RateLimitResponse.RateLimit",
     fields: &[
         field(3, "name", T::Always, H::Text(&Text::FREE)),
+        field(4, "unit_multiplier", T::Optional, H::Wrapped(&H::Integer(I::U32, &INTEGER_GT_0))),
     ],
     ..Message::FREE
 };
@@ -14807,6 +15377,15 @@ static envoy_service_tap_v3_StreamTapsRequest_Identifier: Message = Message {
 };
 static envoy_service_tap_v3_StreamTapsResponse: Message = Message {
     name: "envoy.service.tap.v3.StreamTapsResponse",
+    ..Message::FREE
+};
+static envoy_type_ai_v3_LLMBinding: Message = Message {
+    name: "envoy.type.ai.v3.LLMBinding",
+    fields: &[
+        field(1, "uri_pattern", T::Always, H::Text(&Text::FREE)),
+        field(3, "header_mutations", T::Many(&Items::FREE), H::Message(&envoy_config_common_mutation_rules_v3_HeaderMutation)),
+        field(4, "body_mutations", T::Many(&Items::FREE), H::Message(&envoy_config_core_v3_KeyValueMutation)),
+    ],
     ..Message::FREE
 };
 static envoy_type_http_v3_Cookie: Message = Message {
@@ -15142,11 +15721,12 @@ static envoy_type_tracing_v3_CustomTag: Message = Message {
         field(4, "request_header", T::Optional, H::Message(&envoy_type_tracing_v3_CustomTag_Header)),
         field(5, "metadata", T::Optional, H::Message(&envoy_type_tracing_v3_CustomTag_Metadata)),
         field(6, "value", T::Optional, H::Text(&Text::FREE)),
+        field(7, "value_type", T::Always, H::Enum(&ENUM_TYPE_TRACING_V3_CUSTOMTAG_VALUETYPE)),
     ],
     oneofs: &[
         Oneof { name: "type", required: true, members: 0x3e },
     ],
-    asked: 0x1,
+    asked: 0x41,
     ..Message::FREE
 };
 static envoy_type_tracing_v3_CustomTag_Environment: Message = Message {

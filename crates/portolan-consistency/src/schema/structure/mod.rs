@@ -31,6 +31,7 @@ mod templates;
 mod tests;
 mod tls;
 mod udp;
+mod unreleased;
 mod unused;
 mod upstreams;
 mod urls;
@@ -40,6 +41,7 @@ pub(super) use self::body::{Body, Field};
 pub(super) use self::forbidden::check as check_forbidden;
 pub(super) use self::reporter::{Problem, Reporter};
 pub(super) use self::slot::Slot;
+pub(super) use self::unreleased::check as check_unreleased;
 pub(super) use self::values::duration as check_duration;
 
 /// Checks a message. Reports each problem.

@@ -1,7 +1,5 @@
 //! Patches the message in an `Any`, or replaces it by one of another type.
 
-use std::mem;
-
 use portolan_core::internal::protobuf;
 use prost_reflect::MessageDescriptor;
 
@@ -87,7 +85,6 @@ impl Encoder<'_> {
         delimit(TYPE_URL, start, out);
 
         let start = out.len();
-        let was_in_any = mem::replace(&mut self.is_in_any, true);
         if !is_packed_as_value(message) {
             self.patch(message, label, content, node, out);
         } else if let Some(value) = self.packed_value(message, label, node) {
@@ -97,7 +94,6 @@ impl Encoder<'_> {
                 self.patch(message, label, content, value, out);
             }
         }
-        self.is_in_any = was_in_any;
         if out.len() > start {
             delimit(VALUE, start, out);
         }

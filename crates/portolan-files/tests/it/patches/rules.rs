@@ -284,32 +284,10 @@ fn an_empty_value_in_yaml_is_an_error() {
 }
 
 #[test]
-fn a_field_that_the_rust_type_lacks_is_kept_only_inside_an_any() {
-    for value in [true, false] {
-        assert_error(
-            HttpConnectionManager::default()
-                .with_fields(json!({ "record_route_resolution_stats": value })),
-            &[
-                "at record_route_resolution_stats:",
-                "the Rust type HttpConnectionManager lacks it",
-            ],
-        );
-    }
-    assert_error(
-        cluster().with_yaml("health_checks: [{ http_health_check: { use_alpn_protocol: true } }]"),
-        &[
-            "at health_checks[0].http_health_check.use_alpn_protocol",
-            "lacks it",
-        ],
-    );
-
-    let after = manager_filter().with_yaml("typed_config: { record_route_resolution_stats: true }");
-    let after = after
-        .unwrap()
-        .with_yaml("typed_config: { server_name: edge }");
-    let mut field = Vec::new();
-    prost::encoding::bool::encode(63, &true, &mut field);
-    assert!(config_of(after.unwrap()).value.ends_with(&field));
+fn the_newest_fields_of_envoy_1_40_reach_the_rust_type() {
+    let patch = json!({ "record_route_resolution_stats": true });
+    let manager = HttpConnectionManager::default().with_fields(patch);
+    assert!(manager.unwrap().record_route_resolution_stats);
 }
 
 #[test]

@@ -147,9 +147,12 @@ pub struct Bootstrap {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/bootstrap/v3/bootstrap.proto#envoy-v3-api-field-config-bootstrap-v3-bootstrap-enable-worker-cpu-affinity>)
     #[prost(bool, tag = "43")]
     pub enable_worker_cpu_affinity: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/bootstrap/v3/bootstrap.proto#envoy-v3-api-field-config-bootstrap-v3-bootstrap-enable-breaking-changes-observability>)
+    #[prost(bool, tag = "45")]
+    pub enable_breaking_changes_observability: bool,
     #[prost(oneof = "bootstrap::StatsFlush", tags = "29")]
     pub stats_flush: ::core::option::Option<bootstrap::StatsFlush>,
-    #[prost(oneof = "bootstrap::StatsEviction", tags = "42")]
+    #[prost(oneof = "bootstrap::StatsEviction", tags = "42, 44")]
     pub stats_eviction: ::core::option::Option<bootstrap::StatsEviction>,
 }
 /// Nested message and enum types in `Bootstrap`.
@@ -321,11 +324,14 @@ pub mod bootstrap {
         #[prost(bool, tag = "29")]
         StatsFlushOnAdmin(bool),
     }
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum StatsEviction {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/bootstrap/v3/bootstrap.proto#envoy-v3-api-field-config-bootstrap-v3-bootstrap-stats-eviction-interval>)
         #[prost(message, tag = "42")]
         StatsEvictionInterval(::prost_types::Duration),
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/bootstrap/v3/bootstrap.proto#envoy-v3-api-field-config-bootstrap-v3-bootstrap-runtime-stats-eviction-interval>)
+        #[prost(message, tag = "44")]
+        RuntimeStatsEvictionInterval(super::super::super::core::v3::RuntimeUInt64),
     }
 }
 impl ::prost::Name for Bootstrap {
@@ -398,6 +404,11 @@ pub struct ClusterManager {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/bootstrap/v3/bootstrap.proto#envoy-v3-api-field-config-bootstrap-v3-clustermanager-enable-deferred-cluster-creation>)
     #[prost(bool, tag = "5")]
     pub enable_deferred_cluster_creation: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/bootstrap/v3/bootstrap.proto#envoy-v3-api-field-config-bootstrap-v3-clustermanager-async-client-upstream-log>)
+    #[prost(message, repeated, tag = "6")]
+    pub async_client_upstream_log: ::prost::alloc::vec::Vec<
+        super::super::accesslog::v3::AccessLog,
+    >,
 }
 /// Nested message and enum types in `ClusterManager`.
 pub mod cluster_manager {

@@ -1164,6 +1164,9 @@ pub struct RetryPolicy {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/base.proto#envoy-v3-api-field-config-core-v3-retrypolicy-host-selection-retry-max-attempts>)
     #[prost(int64, tag = "6")]
     pub host_selection_retry_max_attempts: i64,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/base.proto#envoy-v3-api-field-config-core-v3-retrypolicy-per-try-timeout>)
+    #[prost(message, optional, tag = "7")]
+    pub per_try_timeout: ::core::option::Option<::prost_types::Duration>,
 }
 /// Nested message and enum types in `RetryPolicy`.
 pub mod retry_policy {
@@ -1505,6 +1508,9 @@ pub mod grpc_service {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/grpc_service.proto#envoy-v3-api-field-config-core-v3-grpcservice-envoygrpc-skip-envoy-headers>)
         #[prost(bool, tag = "5")]
         pub skip_envoy_headers: bool,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/grpc_service.proto#envoy-v3-api-field-config-core-v3-grpcservice-envoygrpc-per-stream-buffer-limit-bytes>)
+        #[prost(message, optional, tag = "6")]
+        pub per_stream_buffer_limit_bytes: ::core::option::Option<u32>,
     }
     impl ::prost::Name for EnvoyGrpc {
         const NAME: &'static str = "EnvoyGrpc";
@@ -2176,6 +2182,9 @@ impl ::prost::Name for HealthStatusSet {
 #[derive(Clone, PartialEq, Debug, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct HealthCheck {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/health_check.proto#envoy-v3-api-field-config-core-v3-healthcheck-name>)
+    #[prost(string, tag = "27")]
+    pub name: ::prost::alloc::string::String,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/health_check.proto#envoy-v3-api-field-config-core-v3-healthcheck-timeout>)
     #[prost(message, optional, tag = "1")]
     pub timeout: ::core::option::Option<::prost_types::Duration>,
@@ -2316,6 +2325,9 @@ pub mod health_check {
             tag = "10"
         )]
         pub codec_client_type: i32,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/health_check.proto#envoy-v3-api-field-config-core-v3-healthcheck-httphealthcheck-use-alpn-protocol>)
+        #[prost(bool, tag = "15")]
+        pub use_alpn_protocol: bool,
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/core/v3/health_check.proto#envoy-v3-api-field-config-core-v3-healthcheck-httphealthcheck-service-name-matcher>)
         #[prost(message, optional, tag = "11")]
         pub service_name_matcher: ::core::option::Option<

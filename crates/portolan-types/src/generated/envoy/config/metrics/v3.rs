@@ -159,6 +159,9 @@ pub struct StatsdSink {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/metrics/v3/stats.proto#envoy-v3-api-field-config-metrics-v3-statsdsink-prefix>)
     #[prost(string, tag = "3")]
     pub prefix: ::prost::alloc::string::String,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/metrics/v3/stats.proto#envoy-v3-api-field-config-metrics-v3-statsdsink-scale-histogram-units-to-milliseconds>)
+    #[prost(bool, tag = "4")]
+    pub scale_histogram_units_to_milliseconds: bool,
     #[prost(oneof = "statsd_sink::StatsdSpecifier", tags = "1, 2")]
     pub statsd_specifier: ::core::option::Option<statsd_sink::StatsdSpecifier>,
 }
@@ -194,6 +197,9 @@ pub struct DogStatsdSink {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/metrics/v3/stats.proto#envoy-v3-api-field-config-metrics-v3-dogstatsdsink-max-bytes-per-datagram>)
     #[prost(message, optional, tag = "4")]
     pub max_bytes_per_datagram: ::core::option::Option<u64>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/metrics/v3/stats.proto#envoy-v3-api-field-config-metrics-v3-dogstatsdsink-scale-histogram-units-to-milliseconds>)
+    #[prost(bool, tag = "5")]
+    pub scale_histogram_units_to_milliseconds: bool,
     #[prost(oneof = "dog_statsd_sink::DogStatsdSpecifier", tags = "1")]
     pub dog_statsd_specifier: ::core::option::Option<
         dog_statsd_sink::DogStatsdSpecifier,

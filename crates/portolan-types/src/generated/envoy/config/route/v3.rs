@@ -23,6 +23,7 @@ pub struct VirtualHost {
     #[prost(message, repeated, tag = "5")]
     pub virtual_clusters: ::prost::alloc::vec::Vec<VirtualCluster>,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/route/v3/route_components.proto#envoy-v3-api-field-config-route-v3-virtualhost-rate-limits>)
+    #[deprecated]
     #[prost(message, repeated, tag = "6")]
     pub rate_limits: ::prost::alloc::vec::Vec<RateLimit>,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/route/v3/route_components.proto#envoy-v3-api-field-config-route-v3-virtualhost-request-headers-to-add>)
@@ -647,6 +648,7 @@ pub struct RouteAction {
     #[prost(enumeration = "super::super::core::v3::RoutingPriority", tag = "11")]
     pub priority: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/route/v3/route_components.proto#envoy-v3-api-field-config-route-v3-routeaction-rate-limits>)
+    #[deprecated]
     #[prost(message, repeated, tag = "13")]
     pub rate_limits: ::prost::alloc::vec::Vec<RateLimit>,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/route/v3/route_components.proto#envoy-v3-api-field-config-route-v3-routeaction-include-vh-rate-limits>)
@@ -726,6 +728,9 @@ pub mod route_action {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/route/v3/route_components.proto#envoy-v3-api-field-config-route-v3-routeaction-requestmirrorpolicy-host-rewrite-literal>)
         #[prost(string, tag = "8")]
         pub host_rewrite_literal: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/route/v3/route_components.proto#envoy-v3-api-field-config-route-v3-routeaction-requestmirrorpolicy-stat-prefix>)
+        #[prost(string, tag = "9")]
+        pub stat_prefix: ::prost::alloc::string::String,
     }
     impl ::prost::Name for RequestMirrorPolicy {
         const NAME: &'static str = "RequestMirrorPolicy";

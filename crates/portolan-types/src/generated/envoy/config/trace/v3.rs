@@ -191,8 +191,7 @@ impl ::prost::Name for LightstepConfig {
     }
 }
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/trace/v3/opentelemetry.proto#envoy-v3-api-msg-config-trace-v3-opentelemetryconfig>)
-#[derive(Clone, PartialEq, Debug, ::prost::Message)]
-#[prost(skip_debug)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpenTelemetryConfig {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/trace/v3/opentelemetry.proto#envoy-v3-api-field-config-trace-v3-opentelemetryconfig-grpc-service>)
     #[prost(message, optional, tag = "1")]
@@ -226,6 +225,63 @@ pub struct OpenTelemetryConfig {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/trace/v3/opentelemetry.proto#envoy-v3-api-field-config-trace-v3-opentelemetryconfig-set-instrumentation-scope>)
     #[prost(message, optional, tag = "9")]
     pub set_instrumentation_scope: ::core::option::Option<bool>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/trace/v3/opentelemetry.proto#envoy-v3-api-field-config-trace-v3-opentelemetryconfig-incoming-trace-context>)
+    #[prost(
+        enumeration = "open_telemetry_config::TraceContextFormat",
+        repeated,
+        tag = "11"
+    )]
+    pub incoming_trace_context: ::prost::alloc::vec::Vec<i32>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/trace/v3/opentelemetry.proto#envoy-v3-api-field-config-trace-v3-opentelemetryconfig-outgoing-trace-context>)
+    #[prost(
+        enumeration = "open_telemetry_config::TraceContextFormat",
+        repeated,
+        tag = "12"
+    )]
+    pub outgoing_trace_context: ::prost::alloc::vec::Vec<i32>,
+}
+/// Nested message and enum types in `OpenTelemetryConfig`.
+pub mod open_telemetry_config {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/config/trace/v3/opentelemetry.proto#envoy-v3-api-enum-config-trace-v3-opentelemetryconfig-tracecontextformat>)
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum TraceContextFormat {
+        TraceContext = 0,
+        B3 = 1,
+        B3Multi = 2,
+    }
+    impl TraceContextFormat {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::TraceContext => "TRACE_CONTEXT",
+                Self::B3 => "B3",
+                Self::B3Multi => "B3_MULTI",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TRACE_CONTEXT" => Some(Self::TraceContext),
+                "B3" => Some(Self::B3),
+                "B3_MULTI" => Some(Self::B3Multi),
+                _ => None,
+            }
+        }
+    }
 }
 impl ::prost::Name for OpenTelemetryConfig {
     const NAME: &'static str = "OpenTelemetryConfig";

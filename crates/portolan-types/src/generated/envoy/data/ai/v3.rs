@@ -2,9 +2,9 @@
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/request_info.proto#envoy-v3-api-msg-data-ai-v3-requestinfo>)
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestInfo {
-    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/request_info.proto#envoy-v3-api-field-data-ai-v3-requestinfo-input-api-protocol>)
-    #[prost(enumeration = "super::super::super::r#type::ai::v3::ApiProtocol", tag = "1")]
-    pub input_api_protocol: i32,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/request_info.proto#envoy-v3-api-field-data-ai-v3-requestinfo-input-llm-protocol>)
+    #[prost(enumeration = "super::super::super::r#type::ai::v3::LlmProtocol", tag = "1")]
+    pub input_llm_protocol: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/request_info.proto#envoy-v3-api-field-data-ai-v3-requestinfo-model>)
     #[prost(string, tag = "2")]
     pub model: ::prost::alloc::string::String,
@@ -20,6 +20,9 @@ pub struct RequestInfo {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/request_info.proto#envoy-v3-api-field-data-ai-v3-requestinfo-tool-count>)
     #[prost(message, optional, tag = "6")]
     pub tool_count: ::core::option::Option<u32>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/request_info.proto#envoy-v3-api-field-data-ai-v3-requestinfo-estimated-input-tokens>)
+    #[prost(message, optional, tag = "7")]
+    pub estimated_input_tokens: ::core::option::Option<u64>,
 }
 impl ::prost::Name for RequestInfo {
     const NAME: &'static str = "RequestInfo";
@@ -34,9 +37,9 @@ impl ::prost::Name for RequestInfo {
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/token_usage.proto#envoy-v3-api-msg-data-ai-v3-tokenusage>)
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenUsage {
-    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/token_usage.proto#envoy-v3-api-field-data-ai-v3-tokenusage-api-protocol>)
-    #[prost(enumeration = "super::super::super::r#type::ai::v3::ApiProtocol", tag = "1")]
-    pub api_protocol: i32,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/token_usage.proto#envoy-v3-api-field-data-ai-v3-tokenusage-llm-protocol>)
+    #[prost(enumeration = "super::super::super::r#type::ai::v3::LlmProtocol", tag = "1")]
+    pub llm_protocol: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/data/ai/v3/token_usage.proto#envoy-v3-api-field-data-ai-v3-tokenusage-model>)
     #[prost(string, tag = "2")]
     pub model: ::prost::alloc::string::String,

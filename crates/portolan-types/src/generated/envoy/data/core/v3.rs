@@ -207,6 +207,7 @@ pub enum HealthCheckerType {
     Redis = 3,
     Thrift = 4,
     DynamicModule = 5,
+    Udp = 6,
 }
 impl HealthCheckerType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -221,6 +222,7 @@ impl HealthCheckerType {
             Self::Redis => "REDIS",
             Self::Thrift => "THRIFT",
             Self::DynamicModule => "DYNAMIC_MODULE",
+            Self::Udp => "UDP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -232,6 +234,7 @@ impl HealthCheckerType {
             "REDIS" => Some(Self::Redis),
             "THRIFT" => Some(Self::Thrift),
             "DYNAMIC_MODULE" => Some(Self::DynamicModule),
+            "UDP" => Some(Self::Udp),
             _ => None,
         }
     }

@@ -68,6 +68,9 @@ pub mod rate_limit_response {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/service/ratelimit/v3/rls.proto#envoy-v3-api-field-service-ratelimit-v3-ratelimitresponse-ratelimit-unit>)
         #[prost(enumeration = "rate_limit::Unit", tag = "2")]
         pub unit: i32,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/service/ratelimit/v3/rls.proto#envoy-v3-api-field-service-ratelimit-v3-ratelimitresponse-ratelimit-unit-multiplier>)
+        #[prost(message, optional, tag = "4")]
+        pub unit_multiplier: ::core::option::Option<u32>,
     }
     /// Nested message and enum types in `RateLimit`.
     pub mod rate_limit {
@@ -189,6 +192,9 @@ pub mod rate_limit_response {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/service/ratelimit/v3/rls.proto#envoy-v3-api-field-service-ratelimit-v3-ratelimitresponse-descriptorstatus-quota>)
         #[prost(message, optional, tag = "5")]
         pub quota: ::core::option::Option<Quota>,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/service/ratelimit/v3/rls.proto#envoy-v3-api-field-service-ratelimit-v3-ratelimitresponse-descriptorstatus-shadow-over-limit>)
+        #[prost(bool, tag = "6")]
+        pub shadow_over_limit: bool,
     }
     impl ::prost::Name for DescriptorStatus {
         const NAME: &'static str = "DescriptorStatus";

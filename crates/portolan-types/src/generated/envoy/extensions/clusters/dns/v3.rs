@@ -28,6 +28,9 @@ pub struct DnsCluster {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/dns/v3/dns_cluster.proto#envoy-v3-api-field-extensions-clusters-dns-v3-dnscluster-dns-min-refresh-rate>)
     #[prost(message, optional, tag = "10")]
     pub dns_min_refresh_rate: ::core::option::Option<::prost_types::Duration>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/dns/v3/dns_cluster.proto#envoy-v3-api-field-extensions-clusters-dns-v3-dnscluster-skip-draining-on-resolution>)
+    #[prost(message, optional, tag = "11")]
+    pub skip_draining_on_resolution: ::core::option::Option<bool>,
 }
 /// Nested message and enum types in `DnsCluster`.
 pub mod dns_cluster {

@@ -9,6 +9,9 @@ pub struct ClusterConfig {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/dynamic_forward_proxy/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-dynamic-forward-proxy-v3-clusterconfig-allow-coalesced-connections>)
     #[prost(bool, tag = "3")]
     pub allow_coalesced_connections: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/dynamic_forward_proxy/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-dynamic-forward-proxy-v3-clusterconfig-skip-draining-on-resolution>)
+    #[prost(message, optional, tag = "5")]
+    pub skip_draining_on_resolution: ::core::option::Option<bool>,
     #[prost(oneof = "cluster_config::ClusterImplementationSpecifier", tags = "1, 4")]
     pub cluster_implementation_specifier: ::core::option::Option<
         cluster_config::ClusterImplementationSpecifier,

@@ -14,6 +14,9 @@ pub struct ClusterConfig {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/dynamic_modules/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-dynamic-modules-v3-clusterconfig-cluster-config>)
     #[prost(message, optional, tag = "3")]
     pub cluster_config: ::core::option::Option<crate::Any>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/dynamic_modules/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-dynamic-modules-v3-clusterconfig-use-persistent-host-partitions>)
+    #[prost(message, optional, tag = "4")]
+    pub use_persistent_host_partitions: ::core::option::Option<bool>,
 }
 impl ::prost::Name for ClusterConfig {
     const NAME: &'static str = "ClusterConfig";

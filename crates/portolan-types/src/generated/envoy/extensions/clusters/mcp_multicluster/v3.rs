@@ -38,8 +38,38 @@ pub mod cluster_config {
                 .into()
         }
     }
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-msg-extensions-clusters-mcp-multicluster-v3-clusterconfig-headerforwarding>)
+    #[derive(Clone, PartialEq, Debug, ::prost::Message)]
+    #[prost(skip_debug)]
+    pub struct HeaderForwarding {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-mcp-multicluster-v3-clusterconfig-headerforwarding-forward-all>)
+        #[prost(bool, tag = "1")]
+        pub forward_all: bool,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-mcp-multicluster-v3-clusterconfig-headerforwarding-allowed-headers>)
+        #[prost(message, optional, tag = "2")]
+        pub allowed_headers: ::core::option::Option<
+            super::super::super::super::super::r#type::matcher::v3::ListStringMatcher,
+        >,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-mcp-multicluster-v3-clusterconfig-headerforwarding-disallowed-headers>)
+        #[prost(message, optional, tag = "3")]
+        pub disallowed_headers: ::core::option::Option<
+            super::super::super::super::super::r#type::matcher::v3::ListStringMatcher,
+        >,
+    }
+    impl ::prost::Name for HeaderForwarding {
+        const NAME: &'static str = "HeaderForwarding";
+        const PACKAGE: &'static str = "envoy.extensions.clusters.mcp_multicluster.v3";
+        fn full_name() -> ::prost::alloc::string::String {
+            "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.HeaderForwarding"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.HeaderForwarding"
+                .into()
+        }
+    }
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-msg-extensions-clusters-mcp-multicluster-v3-clusterconfig-mcpbackend>)
-    #[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+    #[derive(Clone, PartialEq, Debug, ::prost::Message)]
     #[prost(skip_debug)]
     pub struct McpBackend {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-mcp-multicluster-v3-clusterconfig-mcpbackend-name>)
@@ -48,6 +78,9 @@ pub mod cluster_config {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-mcp-multicluster-v3-clusterconfig-mcpbackend-mcp-cluster>)
         #[prost(message, optional, tag = "2")]
         pub mcp_cluster: ::core::option::Option<McpCluster>,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/clusters/mcp_multicluster/v3/cluster.proto#envoy-v3-api-field-extensions-clusters-mcp-multicluster-v3-clusterconfig-mcpbackend-header-forwarding>)
+        #[prost(message, optional, tag = "3")]
+        pub header_forwarding: ::core::option::Option<HeaderForwarding>,
     }
     impl ::prost::Name for McpBackend {
         const NAME: &'static str = "McpBackend";

@@ -52,6 +52,9 @@ pub mod rate_limit_descriptor {
             tag = "2"
         )]
         pub unit: i32,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/common/ratelimit/v3/ratelimit.proto#envoy-v3-api-field-extensions-common-ratelimit-v3-ratelimitdescriptor-ratelimitoverride-unit-multiplier>)
+        #[prost(message, optional, tag = "3")]
+        pub unit_multiplier: ::core::option::Option<u32>,
     }
     impl ::prost::Name for RateLimitOverride {
         const NAME: &'static str = "RateLimitOverride";
@@ -172,6 +175,36 @@ impl VhRateLimitsOptions {
             "OVERRIDE" => Some(Self::Override),
             "INCLUDE" => Some(Self::Include),
             "IGNORE" => Some(Self::Ignore),
+            _ => None,
+        }
+    }
+}
+/// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/common/ratelimit/v3/ratelimit.proto#envoy-v3-api-enum-extensions-common-ratelimit-v3-ratelimitsoverrideoption>)
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RateLimitsOverrideOption {
+    Unspecified = 0,
+    MostSpecificOnly = 1,
+    AllLevels = 2,
+}
+impl RateLimitsOverrideOption {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RATE_LIMITS_OVERRIDE_OPTION_UNSPECIFIED",
+            Self::MostSpecificOnly => "MOST_SPECIFIC_ONLY",
+            Self::AllLevels => "ALL_LEVELS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RATE_LIMITS_OVERRIDE_OPTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "MOST_SPECIFIC_ONLY" => Some(Self::MostSpecificOnly),
+            "ALL_LEVELS" => Some(Self::AllLevels),
             _ => None,
         }
     }

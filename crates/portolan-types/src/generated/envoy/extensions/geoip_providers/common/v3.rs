@@ -81,6 +81,9 @@ pub mod common_geoip_provider_config {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-country>)
         #[prost(string, tag = "1")]
         pub country: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-country-name>)
+        #[prost(string, tag = "24")]
+        pub country_name: ::prost::alloc::string::String,
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-city>)
         #[prost(string, tag = "2")]
         pub city: ::prost::alloc::string::String,
@@ -114,6 +117,39 @@ pub mod common_geoip_provider_config {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-apple-private-relay>)
         #[prost(string, tag = "11")]
         pub apple_private_relay: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-city-geoname-id>)
+        #[prost(string, tag = "13")]
+        pub city_geoname_id: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-latitude>)
+        #[prost(string, tag = "14")]
+        pub latitude: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-longitude>)
+        #[prost(string, tag = "15")]
+        pub longitude: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-time-zone>)
+        #[prost(string, tag = "16")]
+        pub time_zone: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-postal-code>)
+        #[prost(string, tag = "17")]
+        pub postal_code: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-region-name>)
+        #[prost(string, tag = "18")]
+        pub region_name: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-region-geoname-id>)
+        #[prost(string, tag = "19")]
+        pub region_geoname_id: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-subregion-geoname-id>)
+        #[prost(string, tag = "20")]
+        pub subregion_geoname_id: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-country-geoname-id>)
+        #[prost(string, tag = "21")]
+        pub country_geoname_id: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-continent-geoname-id>)
+        #[prost(string, tag = "22")]
+        pub continent_geoname_id: ::prost::alloc::string::String,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/geoip_providers/common/v3/common.proto#envoy-v3-api-field-extensions-geoip-providers-common-v3-commongeoipproviderconfig-geolocationfieldkeys-metro-code>)
+        #[prost(string, tag = "23")]
+        pub metro_code: ::prost::alloc::string::String,
     }
     impl ::prost::Name for GeolocationFieldKeys {
         const NAME: &'static str = "GeolocationFieldKeys";

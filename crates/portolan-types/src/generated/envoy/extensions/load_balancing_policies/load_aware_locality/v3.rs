@@ -34,6 +34,11 @@ pub struct LoadAwareLocality {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/load_balancing_policies/load_aware_locality/v3/load_aware_locality.proto#envoy-v3-api-field-extensions-load-balancing-policies-load-aware-locality-v3-loadawarelocality-oob-reporting-period>)
     #[prost(message, optional, tag = "9")]
     pub oob_reporting_period: ::core::option::Option<::prost_types::Duration>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/load_balancing_policies/load_aware_locality/v3/load_aware_locality.proto#envoy-v3-api-field-extensions-load-balancing-policies-load-aware-locality-v3-loadawarelocality-oob-reporting-config>)
+    #[prost(message, optional, tag = "10")]
+    pub oob_reporting_config: ::core::option::Option<
+        super::super::common::v3::OrcaOobReportingConfig,
+    >,
 }
 impl ::prost::Name for LoadAwareLocality {
     const NAME: &'static str = "LoadAwareLocality";

@@ -9,6 +9,9 @@ pub struct GraphiteStatsdSink {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/graphite_statsd/v3/graphite_statsd.proto#envoy-v3-api-field-extensions-stat-sinks-graphite-statsd-v3-graphitestatsdsink-max-bytes-per-datagram>)
     #[prost(message, optional, tag = "4")]
     pub max_bytes_per_datagram: ::core::option::Option<u64>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/graphite_statsd/v3/graphite_statsd.proto#envoy-v3-api-field-extensions-stat-sinks-graphite-statsd-v3-graphitestatsdsink-scale-histogram-units-to-milliseconds>)
+    #[prost(bool, tag = "5")]
+    pub scale_histogram_units_to_milliseconds: bool,
     #[prost(oneof = "graphite_statsd_sink::StatsdSpecifier", tags = "1")]
     pub statsd_specifier: ::core::option::Option<graphite_statsd_sink::StatsdSpecifier>,
 }

@@ -48,6 +48,9 @@ pub mod sink_config {
         pub static_metric_labels: ::prost::alloc::vec::Vec<
             super::super::super::super::super::super::opentelemetry::proto::common::v1::KeyValue,
         >,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-field-extensions-stat-sinks-open-telemetry-v3-sinkconfig-conversionaction-resource-conversion>)
+        #[prost(message, optional, tag = "4")]
+        pub resource_conversion: ::core::option::Option<ResourceConversion>,
     }
     impl ::prost::Name for ConversionAction {
         const NAME: &'static str = "ConversionAction";
@@ -58,6 +61,59 @@ pub mod sink_config {
         }
         fn type_url() -> ::prost::alloc::string::String {
             "type.googleapis.com/envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ConversionAction"
+                .into()
+        }
+    }
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-msg-extensions-stat-sinks-open-telemetry-v3-sinkconfig-resourceconversion>)
+    #[derive(Clone, PartialEq, Debug, ::prost::Message)]
+    #[prost(skip_debug)]
+    pub struct ResourceConversion {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-field-extensions-stat-sinks-open-telemetry-v3-sinkconfig-resourceconversion-static-resource-attributes>)
+        #[prost(message, repeated, tag = "1")]
+        pub static_resource_attributes: ::prost::alloc::vec::Vec<
+            super::super::super::super::super::super::opentelemetry::proto::common::v1::KeyValue,
+        >,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-field-extensions-stat-sinks-open-telemetry-v3-sinkconfig-resourceconversion-tags-to-resource-attributes>)
+        #[prost(message, repeated, tag = "2")]
+        pub tags_to_resource_attributes: ::prost::alloc::vec::Vec<
+            resource_conversion::TagToResourceAttribute,
+        >,
+    }
+    /// Nested message and enum types in `ResourceConversion`.
+    pub mod resource_conversion {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-msg-extensions-stat-sinks-open-telemetry-v3-sinkconfig-resourceconversion-tagtoresourceattribute>)
+        #[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+        #[prost(skip_debug)]
+        pub struct TagToResourceAttribute {
+            /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-field-extensions-stat-sinks-open-telemetry-v3-sinkconfig-resourceconversion-tagtoresourceattribute-tag-name>)
+            #[prost(string, tag = "1")]
+            pub tag_name: ::prost::alloc::string::String,
+            /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/stat_sinks/open_telemetry/v3/open_telemetry.proto#envoy-v3-api-field-extensions-stat-sinks-open-telemetry-v3-sinkconfig-resourceconversion-tagtoresourceattribute-resource-attribute-key>)
+            #[prost(string, tag = "2")]
+            pub resource_attribute_key: ::prost::alloc::string::String,
+        }
+        impl ::prost::Name for TagToResourceAttribute {
+            const NAME: &'static str = "TagToResourceAttribute";
+            const PACKAGE: &'static str = "envoy.extensions.stat_sinks.open_telemetry.v3";
+            fn full_name() -> ::prost::alloc::string::String {
+                "envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ResourceConversion.TagToResourceAttribute"
+                    .into()
+            }
+            fn type_url() -> ::prost::alloc::string::String {
+                "type.googleapis.com/envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ResourceConversion.TagToResourceAttribute"
+                    .into()
+            }
+        }
+    }
+    impl ::prost::Name for ResourceConversion {
+        const NAME: &'static str = "ResourceConversion";
+        const PACKAGE: &'static str = "envoy.extensions.stat_sinks.open_telemetry.v3";
+        fn full_name() -> ::prost::alloc::string::String {
+            "envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ResourceConversion"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/envoy.extensions.stat_sinks.open_telemetry.v3.SinkConfig.ResourceConversion"
                 .into()
         }
     }

@@ -773,6 +773,9 @@ pub struct CommonTlsContext {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/transport_sockets/tls/v3/tls.proto#envoy-v3-api-field-extensions-transport-sockets-tls-v3-commontlscontext-key-log>)
     #[prost(message, optional, tag = "15")]
     pub key_log: ::core::option::Option<TlsKeyLog>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/transport_sockets/tls/v3/tls.proto#envoy-v3-api-field-extensions-transport-sockets-tls-v3-commontlscontext-max-send-fragment>)
+    #[prost(message, optional, tag = "17")]
+    pub max_send_fragment: ::core::option::Option<u32>,
     #[prost(
         oneof = "common_tls_context::ValidationContextType",
         tags = "3, 7, 8, 10, 12"

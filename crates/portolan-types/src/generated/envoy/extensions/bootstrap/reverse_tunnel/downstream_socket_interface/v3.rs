@@ -48,6 +48,9 @@ pub mod downstream_reverse_connection_socket_interface {
         pub formatters: ::prost::alloc::vec::Vec<
             super::super::super::super::super::super::config::core::v3::TypedExtensionConfig,
         >,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/bootstrap/reverse_tunnel/downstream_socket_interface/v3/downstream_reverse_connection_socket_interface.proto#envoy-v3-api-field-extensions-bootstrap-reverse-tunnel-downstream-socket-interface-v3-downstreamreverseconnectionsocketinterface-httphandshakeconfig-handshake-timeout>)
+        #[prost(message, optional, tag = "5")]
+        pub handshake_timeout: ::core::option::Option<::prost_types::Duration>,
     }
     impl ::prost::Name for HttpHandshakeConfig {
         const NAME: &'static str = "HttpHandshakeConfig";

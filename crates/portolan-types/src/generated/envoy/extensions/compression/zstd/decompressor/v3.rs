@@ -11,6 +11,12 @@ pub struct Zstd {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/compression/zstd/decompressor/v3/zstd.proto#envoy-v3-api-field-extensions-compression-zstd-decompressor-v3-zstd-chunk-size>)
     #[prost(message, optional, tag = "2")]
     pub chunk_size: ::core::option::Option<u32>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/compression/zstd/decompressor/v3/zstd.proto#envoy-v3-api-field-extensions-compression-zstd-decompressor-v3-zstd-max-inflate-ratio>)
+    #[prost(message, optional, tag = "3")]
+    pub max_inflate_ratio: ::core::option::Option<u32>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/compression/zstd/decompressor/v3/zstd.proto#envoy-v3-api-field-extensions-compression-zstd-decompressor-v3-zstd-max-block-size>)
+    #[prost(message, optional, tag = "4")]
+    pub max_block_size: ::core::option::Option<u32>,
 }
 impl ::prost::Name for Zstd {
     const NAME: &'static str = "Zstd";

@@ -14,6 +14,11 @@ pub struct AiProtocolManager {
     pub filters: ::prost::alloc::vec::Vec<
         super::super::super::super::super::config::core::v3::TypedExtensionConfig,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-aiprotocolmanager-external-buffer-config>)
+    #[prost(message, optional, tag = "4")]
+    pub external_buffer_config: ::core::option::Option<
+        super::super::super::super::super::config::core::v3::TypedExtensionConfig,
+    >,
 }
 impl ::prost::Name for AiProtocolManager {
     const NAME: &'static str = "AiProtocolManager";
@@ -27,8 +32,7 @@ impl ::prost::Name for AiProtocolManager {
     }
 }
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-msg-extensions-filters-http-ai-protocol-manager-v3-requesthandling>)
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
-#[prost(skip_debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RequestHandling {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-requesthandling-parse-unconfigured-routes>)
     #[prost(bool, tag = "1")]
@@ -36,6 +40,49 @@ pub struct RequestHandling {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-requesthandling-limits>)
     #[prost(message, optional, tag = "2")]
     pub limits: ::core::option::Option<RequestParsingLimits>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-requesthandling-reserialize-body>)
+    #[prost(enumeration = "request_handling::BodyReserialization", tag = "3")]
+    pub reserialize_body: i32,
+}
+/// Nested message and enum types in `RequestHandling`.
+pub mod request_handling {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-enum-extensions-filters-http-ai-protocol-manager-v3-requesthandling-bodyreserialization>)
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum BodyReserialization {
+        Always = 0,
+        Disable = 1,
+    }
+    impl BodyReserialization {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Always => "ALWAYS",
+                Self::Disable => "DISABLE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ALWAYS" => Some(Self::Always),
+                "DISABLE" => Some(Self::Disable),
+                _ => None,
+            }
+        }
+    }
 }
 impl ::prost::Name for RequestHandling {
     const NAME: &'static str = "RequestHandling";
@@ -93,12 +140,12 @@ pub struct TokenUsageExtraction {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-tokenusageextraction-include-unconfigured-routes>)
     #[prost(bool, tag = "1")]
     pub include_unconfigured_routes: bool,
-    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-tokenusageextraction-default-api-protocol>)
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-tokenusageextraction-default-llm-protocol>)
     #[prost(
-        enumeration = "super::super::super::super::super::r#type::ai::v3::ApiProtocol",
+        enumeration = "super::super::super::super::super::r#type::ai::v3::LlmProtocol",
         tag = "2"
     )]
-    pub default_api_protocol: i32,
+    pub default_llm_protocol: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-tokenusageextraction-metadata-namespace>)
     #[prost(string, tag = "3")]
     pub metadata_namespace: ::prost::alloc::string::String,
@@ -188,7 +235,7 @@ impl ::prost::Name for TokenUsageExtractionLimits {
     }
 }
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-msg-extensions-filters-http-ai-protocol-manager-v3-aiprotocolmanagerperroute>)
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+#[derive(Clone, PartialEq, Debug, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct AiProtocolManagerPerRoute {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-aiprotocolmanagerperroute-request>)
@@ -211,14 +258,19 @@ impl ::prost::Name for AiProtocolManagerPerRoute {
     }
 }
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-msg-extensions-filters-http-ai-protocol-manager-v3-requestperroute>)
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RequestPerRoute {
-    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-requestperroute-api-protocol>)
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-requestperroute-llm-protocol>)
     #[prost(
-        enumeration = "super::super::super::super::super::r#type::ai::v3::ApiProtocol",
+        enumeration = "super::super::super::super::super::r#type::ai::v3::LlmProtocol",
         tag = "1"
     )]
-    pub api_protocol: i32,
+    pub llm_protocol: i32,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-requestperroute-binding>)
+    #[prost(message, optional, tag = "2")]
+    pub binding: ::core::option::Option<
+        super::super::super::super::super::r#type::ai::v3::LlmBinding,
+    >,
 }
 impl ::prost::Name for RequestPerRoute {
     const NAME: &'static str = "RequestPerRoute";
@@ -232,14 +284,19 @@ impl ::prost::Name for RequestPerRoute {
     }
 }
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-msg-extensions-filters-http-ai-protocol-manager-v3-responseperroute>)
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ResponsePerRoute {
-    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-responseperroute-api-protocol>)
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-responseperroute-llm-protocol>)
     #[prost(
-        enumeration = "super::super::super::super::super::r#type::ai::v3::ApiProtocol",
+        enumeration = "super::super::super::super::super::r#type::ai::v3::LlmProtocol",
         tag = "1"
     )]
-    pub api_protocol: i32,
+    pub llm_protocol: i32,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ai_protocol_manager/v3/ai_protocol_manager.proto#envoy-v3-api-field-extensions-filters-http-ai-protocol-manager-v3-responseperroute-binding>)
+    #[prost(message, optional, tag = "2")]
+    pub binding: ::core::option::Option<
+        super::super::super::super::super::r#type::ai::v3::LlmBinding,
+    >,
 }
 impl ::prost::Name for ResponsePerRoute {
     const NAME: &'static str = "ResponsePerRoute";

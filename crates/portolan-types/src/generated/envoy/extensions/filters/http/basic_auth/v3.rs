@@ -20,6 +20,9 @@ pub struct BasicAuth {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/basic_auth/v3/basic_auth.proto#envoy-v3-api-field-extensions-filters-http-basic-auth-v3-basicauth-emit-dynamic-metadata>)
     #[prost(bool, tag = "5")]
     pub emit_dynamic_metadata: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/basic_auth/v3/basic_auth.proto#envoy-v3-api-field-extensions-filters-http-basic-auth-v3-basicauth-realm>)
+    #[prost(string, tag = "6")]
+    pub realm: ::prost::alloc::string::String,
 }
 impl ::prost::Name for BasicAuth {
     const NAME: &'static str = "BasicAuth";
@@ -41,6 +44,9 @@ pub struct BasicAuthPerRoute {
     pub users: ::core::option::Option<
         super::super::super::super::super::config::core::v3::DataSource,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/basic_auth/v3/basic_auth.proto#envoy-v3-api-field-extensions-filters-http-basic-auth-v3-basicauthperroute-realm>)
+    #[prost(string, tag = "2")]
+    pub realm: ::prost::alloc::string::String,
 }
 impl ::prost::Name for BasicAuthPerRoute {
     const NAME: &'static str = "BasicAuthPerRoute";

@@ -20,6 +20,11 @@ pub struct ExtAuthz {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-http-ext-authz-v3-extauthz-clear-route-cache>)
     #[prost(bool, tag = "6")]
     pub clear_route_cache: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-http-ext-authz-v3-extauthz-clear-route-cache-headers>)
+    #[prost(string, repeated, tag = "34")]
+    pub clear_route_cache_headers: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-http-ext-authz-v3-extauthz-status-on-error>)
     #[prost(message, optional, tag = "7")]
     pub status_on_error: ::core::option::Option<
@@ -91,6 +96,9 @@ pub struct ExtAuthz {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-http-ext-authz-v3-extauthz-encode-raw-headers>)
     #[prost(bool, tag = "23")]
     pub encode_raw_headers: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-http-ext-authz-v3-extauthz-read-raw-header-value>)
+    #[prost(bool, tag = "35")]
+    pub read_raw_header_value: bool,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-http-ext-authz-v3-extauthz-decoder-header-mutation-rules>)
     #[prost(message, optional, tag = "26")]
     pub decoder_header_mutation_rules: ::core::option::Option<

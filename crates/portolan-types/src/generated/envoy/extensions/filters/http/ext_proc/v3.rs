@@ -215,6 +215,9 @@ pub struct ExternalProcessor {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_proc/v3/ext_proc.proto#envoy-v3-api-field-extensions-filters-http-ext-proc-v3-externalprocessor-emit-client-span>)
     #[prost(message, optional, tag = "27")]
     pub emit_client_span: ::core::option::Option<bool>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_proc/v3/ext_proc.proto#envoy-v3-api-field-extensions-filters-http-ext-proc-v3-externalprocessor-max-streamed-body-chunk-size>)
+    #[prost(message, optional, tag = "28")]
+    pub max_streamed_body_chunk_size: ::core::option::Option<u32>,
 }
 /// Nested message and enum types in `ExternalProcessor`.
 pub mod external_processor {
@@ -445,6 +448,9 @@ pub struct ExtProcOverrides {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_proc/v3/ext_proc.proto#envoy-v3-api-field-extensions-filters-http-ext-proc-v3-extprocoverrides-emit-client-span>)
     #[prost(message, optional, tag = "10")]
     pub emit_client_span: ::core::option::Option<bool>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ext_proc/v3/ext_proc.proto#envoy-v3-api-field-extensions-filters-http-ext-proc-v3-extprocoverrides-max-streamed-body-chunk-size>)
+    #[prost(message, optional, tag = "11")]
+    pub max_streamed_body_chunk_size: ::core::option::Option<u32>,
 }
 impl ::prost::Name for ExtProcOverrides {
     const NAME: &'static str = "ExtProcOverrides";

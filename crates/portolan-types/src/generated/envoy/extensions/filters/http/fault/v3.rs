@@ -11,6 +11,9 @@ pub struct FaultAbort {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/fault/v3/fault.proto#envoy-v3-api-field-extensions-filters-http-fault-v3-faultabort-response-body>)
     #[prost(string, tag = "6")]
     pub response_body: ::prost::alloc::string::String,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/fault/v3/fault.proto#envoy-v3-api-field-extensions-filters-http-fault-v3-faultabort-dry-run>)
+    #[prost(bool, tag = "7")]
+    pub dry_run: bool,
     #[prost(oneof = "fault_abort::ErrorType", tags = "2, 5, 4")]
     pub error_type: ::core::option::Option<fault_abort::ErrorType>,
 }

@@ -67,9 +67,13 @@ pub struct Audience {
 /// Nested message and enum types in `Audience`.
 pub mod audience {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/gcp_authn/v3/gcp_authn.proto#envoy-v3-api-msg-extensions-filters-http-gcp-authn-v3-audience-accesstoken>)
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
     #[prost(skip_debug)]
-    pub struct AccessToken {}
+    pub struct AccessToken {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/gcp_authn/v3/gcp_authn.proto#envoy-v3-api-field-extensions-filters-http-gcp-authn-v3-audience-accesstoken-scopes>)
+        #[prost(string, repeated, tag = "1")]
+        pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
     impl ::prost::Name for AccessToken {
         const NAME: &'static str = "AccessToken";
         const PACKAGE: &'static str = "envoy.extensions.filters.http.gcp_authn.v3";
@@ -101,9 +105,13 @@ pub mod audience {
         }
     }
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/gcp_authn/v3/gcp_authn.proto#envoy-v3-api-msg-extensions-filters-http-gcp-authn-v3-audience-boundaccesstoken>)
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+    #[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
     #[prost(skip_debug)]
-    pub struct BoundAccessToken {}
+    pub struct BoundAccessToken {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/gcp_authn/v3/gcp_authn.proto#envoy-v3-api-field-extensions-filters-http-gcp-authn-v3-audience-boundaccesstoken-scopes>)
+        #[prost(string, repeated, tag = "1")]
+        pub scopes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
     impl ::prost::Name for BoundAccessToken {
         const NAME: &'static str = "BoundAccessToken";
         const PACKAGE: &'static str = "envoy.extensions.filters.http.gcp_authn.v3";

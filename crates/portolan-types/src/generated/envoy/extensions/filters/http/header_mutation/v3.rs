@@ -28,6 +28,11 @@ pub struct Mutations {
     pub request_trailers_mutations: ::prost::alloc::vec::Vec<
         super::super::super::super::super::config::common::mutation_rules::v3::HeaderMutation,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/header_mutation/v3/header_mutation.proto#envoy-v3-api-field-extensions-filters-http-header-mutation-v3-mutations-formatters>)
+    #[prost(message, repeated, tag = "6")]
+    pub formatters: ::prost::alloc::vec::Vec<
+        super::super::super::super::super::config::core::v3::TypedExtensionConfig,
+    >,
 }
 impl ::prost::Name for Mutations {
     const NAME: &'static str = "Mutations";

@@ -41,6 +41,7 @@ pub struct LocalRateLimit {
         super::super::super::super::common::ratelimit::v3::LocalRateLimitDescriptor,
     >,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/local_ratelimit/v3/local_rate_limit.proto#envoy-v3-api-field-extensions-filters-http-local-ratelimit-v3-localratelimit-stage>)
+    #[deprecated]
     #[prost(uint32, tag = "9")]
     pub stage: u32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/local_ratelimit/v3/local_rate_limit.proto#envoy-v3-api-field-extensions-filters-http-local-ratelimit-v3-localratelimit-local-rate-limit-per-downstream-connection>)
@@ -58,6 +59,7 @@ pub struct LocalRateLimit {
     )]
     pub enable_x_ratelimit_headers: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/local_ratelimit/v3/local_rate_limit.proto#envoy-v3-api-field-extensions-filters-http-local-ratelimit-v3-localratelimit-vh-rate-limits>)
+    #[deprecated]
     #[prost(
         enumeration = "super::super::super::super::common::ratelimit::v3::VhRateLimitsOptions",
         tag = "13"
@@ -80,6 +82,12 @@ pub struct LocalRateLimit {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/local_ratelimit/v3/local_rate_limit.proto#envoy-v3-api-field-extensions-filters-http-local-ratelimit-v3-localratelimit-enable-retry-after-header>)
     #[prost(bool, tag = "19")]
     pub enable_retry_after_header: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/local_ratelimit/v3/local_rate_limit.proto#envoy-v3-api-field-extensions-filters-http-local-ratelimit-v3-localratelimit-rate-limits-override-option>)
+    #[prost(
+        enumeration = "super::super::super::super::common::ratelimit::v3::RateLimitsOverrideOption",
+        tag = "20"
+    )]
+    pub rate_limits_override_option: i32,
 }
 impl ::prost::Name for LocalRateLimit {
     const NAME: &'static str = "LocalRateLimit";

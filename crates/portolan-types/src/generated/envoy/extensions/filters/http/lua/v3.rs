@@ -33,6 +33,9 @@ pub struct Lua {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/lua/v3/lua.proto#envoy-v3-api-field-extensions-filters-http-lua-v3-lua-package-cpaths>)
     #[prost(string, repeated, tag = "8")]
     pub package_cpaths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/lua/v3/lua.proto#envoy-v3-api-field-extensions-filters-http-lua-v3-lua-shared-vm-id>)
+    #[prost(string, tag = "9")]
+    pub shared_vm_id: ::prost::alloc::string::String,
 }
 impl ::prost::Name for Lua {
     const NAME: &'static str = "Lua";
@@ -57,6 +60,9 @@ pub struct LuaPerRoute {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/lua/v3/lua.proto#envoy-v3-api-field-extensions-filters-http-lua-v3-luaperroute-package-cpaths>)
     #[prost(string, repeated, tag = "6")]
     pub package_cpaths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/lua/v3/lua.proto#envoy-v3-api-field-extensions-filters-http-lua-v3-luaperroute-shared-vm-id>)
+    #[prost(string, tag = "7")]
+    pub shared_vm_id: ::prost::alloc::string::String,
     #[prost(oneof = "lua_per_route::Override", tags = "1, 2, 3")]
     pub r#override: ::core::option::Option<lua_per_route::Override>,
 }

@@ -34,13 +34,67 @@ pub struct Mcp {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcp-early-terminate-when-routable>)
     #[prost(bool, tag = "10")]
     pub early_terminate_when_routable: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcp-max-supported-protocol-version>)
+    #[prost(message, optional, tag = "11")]
+    pub max_supported_protocol_version: ::core::option::Option<
+        ::prost::alloc::string::String,
+    >,
 }
 /// Nested message and enum types in `Mcp`.
 pub mod mcp {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-msg-extensions-filters-http-mcp-v3-mcp-tracecontextpropagationconfig>)
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
-    #[prost(skip_debug)]
-    pub struct TraceContextPropagationConfig {}
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct TraceContextPropagationConfig {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcp-tracecontextpropagationconfig-mode>)
+        #[prost(
+            enumeration = "trace_context_propagation_config::TraceContextPropagationMode",
+            tag = "1"
+        )]
+        pub mode: i32,
+    }
+    /// Nested message and enum types in `TraceContextPropagationConfig`.
+    pub mod trace_context_propagation_config {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-enum-extensions-filters-http-mcp-v3-mcp-tracecontextpropagationconfig-tracecontextpropagationmode>)
+        #[derive(
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
+        )]
+        #[repr(i32)]
+        pub enum TraceContextPropagationMode {
+            Copy = 0,
+            CopyAndReparentSpan = 1,
+            RewriteAndReparentSpan = 2,
+        }
+        impl TraceContextPropagationMode {
+            /// String value of the enum field names used in the ProtoBuf definition.
+            ///
+            /// The values are not transformed in any way and thus are considered stable
+            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+            pub fn as_str_name(&self) -> &'static str {
+                match self {
+                    Self::Copy => "COPY",
+                    Self::CopyAndReparentSpan => "COPY_AND_REPARENT_SPAN",
+                    Self::RewriteAndReparentSpan => "REWRITE_AND_REPARENT_SPAN",
+                }
+            }
+            /// Creates an enum from field names used in the ProtoBuf definition.
+            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                match value {
+                    "COPY" => Some(Self::Copy),
+                    "COPY_AND_REPARENT_SPAN" => Some(Self::CopyAndReparentSpan),
+                    "REWRITE_AND_REPARENT_SPAN" => Some(Self::RewriteAndReparentSpan),
+                    _ => None,
+                }
+            }
+        }
+    }
     impl ::prost::Name for TraceContextPropagationConfig {
         const NAME: &'static str = "TraceContextPropagationConfig";
         const PACKAGE: &'static str = "envoy.extensions.filters.http.mcp.v3";
@@ -285,6 +339,7 @@ pub struct McpOverride {
     #[prost(message, optional, tag = "2")]
     pub max_request_body_size: ::core::option::Option<u32>,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcpoverride-clear-route-cache>)
+    #[deprecated]
     #[prost(bool, tag = "3")]
     pub clear_route_cache: bool,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcpoverride-parser-config>)
@@ -294,8 +349,15 @@ pub struct McpOverride {
     #[prost(enumeration = "mcp::RequestStorageMode", tag = "5")]
     pub request_storage_mode: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcpoverride-reject-duplicate-keys>)
+    #[deprecated]
     #[prost(bool, tag = "6")]
     pub reject_duplicate_keys: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcpoverride-clear-route-cache-override>)
+    #[prost(message, optional, tag = "7")]
+    pub clear_route_cache_override: ::core::option::Option<bool>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp/v3/mcp.proto#envoy-v3-api-field-extensions-filters-http-mcp-v3-mcpoverride-reject-duplicate-keys-override>)
+    #[prost(message, optional, tag = "8")]
+    pub reject_duplicate_keys_override: ::core::option::Option<bool>,
 }
 impl ::prost::Name for McpOverride {
     const NAME: &'static str = "McpOverride";

@@ -94,6 +94,27 @@ impl ::prost::Name for TraceContextExtractionOptions {
             .into()
     }
 }
+/// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-msg-extensions-filters-http-mcp-json-rest-bridge-v3-cacheconfig>)
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CacheConfig {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-cacheconfig-ttl>)
+    #[prost(message, optional, tag = "1")]
+    pub ttl: ::core::option::Option<::prost_types::Duration>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-cacheconfig-cache-scope>)
+    #[prost(enumeration = "CacheScope", tag = "2")]
+    pub cache_scope: i32,
+}
+impl ::prost::Name for CacheConfig {
+    const NAME: &'static str = "CacheConfig";
+    const PACKAGE: &'static str = "envoy.extensions.filters.http.mcp_json_rest_bridge.v3";
+    fn full_name() -> ::prost::alloc::string::String {
+        "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.CacheConfig".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/envoy.extensions.filters.http.mcp_json_rest_bridge.v3.CacheConfig"
+            .into()
+    }
+}
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-msg-extensions-filters-http-mcp-json-rest-bridge-v3-serverinfo>)
 #[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
 #[prost(skip_debug)]
@@ -111,6 +132,9 @@ pub struct ServerInfo {
     pub fallback_protocol_version: ::core::option::Option<
         ::prost::alloc::string::String,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-serverinfo-server-discovery-cache-config>)
+    #[prost(message, optional, tag = "4")]
+    pub server_discovery_cache_config: ::core::option::Option<CacheConfig>,
 }
 impl ::prost::Name for ServerInfo {
     const NAME: &'static str = "ServerInfo";
@@ -126,7 +150,11 @@ impl ::prost::Name for ServerInfo {
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-msg-extensions-filters-http-mcp-json-rest-bridge-v3-toolslistlocal>)
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
 #[prost(skip_debug)]
-pub struct ToolsListLocal {}
+pub struct ToolsListLocal {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-toolslistlocal-cache-config>)
+    #[prost(message, optional, tag = "1")]
+    pub cache_config: ::core::option::Option<CacheConfig>,
+}
 impl ::prost::Name for ToolsListLocal {
     const NAME: &'static str = "ToolsListLocal";
     const PACKAGE: &'static str = "envoy.extensions.filters.http.mcp_json_rest_bridge.v3";
@@ -244,6 +272,9 @@ pub struct ToolConfig {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-toolconfig-server-info>)
     #[prost(message, repeated, tag = "5")]
     pub server_info: ::prost::alloc::vec::Vec<McpServerInfo>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-toolconfig-mcp-param-headers>)
+    #[prost(message, repeated, tag = "6")]
+    pub mcp_param_headers: ::prost::alloc::vec::Vec<McpParamHeader>,
 }
 impl ::prost::Name for ToolConfig {
     const NAME: &'static str = "ToolConfig";
@@ -253,6 +284,76 @@ impl ::prost::Name for ToolConfig {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "type.googleapis.com/envoy.extensions.filters.http.mcp_json_rest_bridge.v3.ToolConfig"
+            .into()
+    }
+}
+/// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-msg-extensions-filters-http-mcp-json-rest-bridge-v3-mcpparamheader>)
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct McpParamHeader {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-mcpparamheader-name>)
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-mcpparamheader-property-path>)
+    #[prost(string, repeated, tag = "2")]
+    pub property_path: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-field-extensions-filters-http-mcp-json-rest-bridge-v3-mcpparamheader-type>)
+    #[prost(enumeration = "mcp_param_header::Type", tag = "3")]
+    pub r#type: i32,
+}
+/// Nested message and enum types in `McpParamHeader`.
+pub mod mcp_param_header {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-enum-extensions-filters-http-mcp-json-rest-bridge-v3-mcpparamheader-type>)
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Type {
+        Unspecified = 0,
+        String = 1,
+        Integer = 2,
+        Boolean = 3,
+    }
+    impl Type {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "TYPE_UNSPECIFIED",
+                Self::String => "STRING",
+                Self::Integer => "INTEGER",
+                Self::Boolean => "BOOLEAN",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "TYPE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STRING" => Some(Self::String),
+                "INTEGER" => Some(Self::Integer),
+                "BOOLEAN" => Some(Self::Boolean),
+                _ => None,
+            }
+        }
+    }
+}
+impl ::prost::Name for McpParamHeader {
+    const NAME: &'static str = "McpParamHeader";
+    const PACKAGE: &'static str = "envoy.extensions.filters.http.mcp_json_rest_bridge.v3";
+    fn full_name() -> ::prost::alloc::string::String {
+        "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.McpParamHeader".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/envoy.extensions.filters.http.mcp_json_rest_bridge.v3.McpParamHeader"
             .into()
     }
 }
@@ -382,5 +483,35 @@ impl ::prost::Name for McpJsonRestBridgePerRoute {
     fn type_url() -> ::prost::alloc::string::String {
         "type.googleapis.com/envoy.extensions.filters.http.mcp_json_rest_bridge.v3.McpJsonRestBridgePerRoute"
             .into()
+    }
+}
+/// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_json_rest_bridge/v3/mcp_json_rest_bridge.proto#envoy-v3-api-enum-extensions-filters-http-mcp-json-rest-bridge-v3-cachescope>)
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum CacheScope {
+    Unspecified = 0,
+    Public = 1,
+    Private = 2,
+}
+impl CacheScope {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CACHE_SCOPE_UNSPECIFIED",
+            Self::Public => "CACHE_SCOPE_PUBLIC",
+            Self::Private => "CACHE_SCOPE_PRIVATE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CACHE_SCOPE_UNSPECIFIED" => Some(Self::Unspecified),
+            "CACHE_SCOPE_PUBLIC" => Some(Self::Public),
+            "CACHE_SCOPE_PRIVATE" => Some(Self::Private),
+            _ => None,
+        }
     }
 }

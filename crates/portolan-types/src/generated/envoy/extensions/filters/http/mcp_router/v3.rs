@@ -157,11 +157,16 @@ pub struct McpRouter {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-lazy-initialization>)
     #[prost(bool, tag = "3")]
     pub lazy_initialization: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-session-signing-key>)
+    #[prost(message, optional, tag = "4")]
+    pub session_signing_key: ::core::option::Option<
+        super::super::super::super::super::config::core::v3::DataSource,
+    >,
 }
 /// Nested message and enum types in `McpRouter`.
 pub mod mcp_router {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-msg-extensions-filters-http-mcp-router-v3-mcprouter-mcpbackend>)
-    #[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+    #[derive(Clone, PartialEq, Debug, ::prost::Message)]
     #[prost(skip_debug)]
     pub struct McpBackend {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-mcpbackend-name>)
@@ -170,6 +175,9 @@ pub mod mcp_router {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-mcpbackend-mcp-cluster>)
         #[prost(message, optional, tag = "2")]
         pub mcp_cluster: ::core::option::Option<McpCluster>,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-mcpbackend-header-forwarding>)
+        #[prost(message, optional, tag = "3")]
+        pub header_forwarding: ::core::option::Option<HeaderForwarding>,
     }
     impl ::prost::Name for McpBackend {
         const NAME: &'static str = "McpBackend";
@@ -207,6 +215,36 @@ pub mod mcp_router {
         }
         fn type_url() -> ::prost::alloc::string::String {
             "type.googleapis.com/envoy.extensions.filters.http.mcp_router.v3.McpRouter.McpCluster"
+                .into()
+        }
+    }
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-msg-extensions-filters-http-mcp-router-v3-mcprouter-headerforwarding>)
+    #[derive(Clone, PartialEq, Debug, ::prost::Message)]
+    #[prost(skip_debug)]
+    pub struct HeaderForwarding {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-headerforwarding-forward-all>)
+        #[prost(bool, tag = "1")]
+        pub forward_all: bool,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-headerforwarding-allowed-headers>)
+        #[prost(message, optional, tag = "2")]
+        pub allowed_headers: ::core::option::Option<
+            super::super::super::super::super::super::r#type::matcher::v3::ListStringMatcher,
+        >,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/mcp_router/v3/mcp_router.proto#envoy-v3-api-field-extensions-filters-http-mcp-router-v3-mcprouter-headerforwarding-disallowed-headers>)
+        #[prost(message, optional, tag = "3")]
+        pub disallowed_headers: ::core::option::Option<
+            super::super::super::super::super::super::r#type::matcher::v3::ListStringMatcher,
+        >,
+    }
+    impl ::prost::Name for HeaderForwarding {
+        const NAME: &'static str = "HeaderForwarding";
+        const PACKAGE: &'static str = "envoy.extensions.filters.http.mcp_router.v3";
+        fn full_name() -> ::prost::alloc::string::String {
+            "envoy.extensions.filters.http.mcp_router.v3.McpRouter.HeaderForwarding"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/envoy.extensions.filters.http.mcp_router.v3.McpRouter.HeaderForwarding"
                 .into()
         }
     }

@@ -311,6 +311,28 @@ impl ::prost::Name for PostLogoutRedirectUri {
             .into()
     }
 }
+/// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/oauth2/v3/oauth.proto#envoy-v3-api-msg-extensions-filters-http-oauth2-v3-tokencookiechunking>)
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct TokenCookieChunking {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/oauth2/v3/oauth.proto#envoy-v3-api-field-extensions-filters-http-oauth2-v3-tokencookiechunking-max-cookie-size>)
+    #[prost(message, optional, tag = "1")]
+    pub max_cookie_size: ::core::option::Option<u32>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/oauth2/v3/oauth.proto#envoy-v3-api-field-extensions-filters-http-oauth2-v3-tokencookiechunking-max-chunks>)
+    #[prost(message, optional, tag = "2")]
+    pub max_chunks: ::core::option::Option<u32>,
+}
+impl ::prost::Name for TokenCookieChunking {
+    const NAME: &'static str = "TokenCookieChunking";
+    const PACKAGE: &'static str = "envoy.extensions.filters.http.oauth2.v3";
+    fn full_name() -> ::prost::alloc::string::String {
+        "envoy.extensions.filters.http.oauth2.v3.TokenCookieChunking".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/envoy.extensions.filters.http.oauth2.v3.TokenCookieChunking"
+            .into()
+    }
+}
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/oauth2/v3/oauth.proto#envoy-v3-api-msg-extensions-filters-http-oauth2-v3-oauth2config>)
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OAuth2Config {
@@ -431,6 +453,9 @@ pub struct OAuth2Config {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/oauth2/v3/oauth.proto#envoy-v3-api-field-extensions-filters-http-oauth2-v3-oauth2config-private-key-jwt-config>)
     #[prost(message, optional, tag = "32")]
     pub private_key_jwt_config: ::core::option::Option<PrivateKeyJwtConfig>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/oauth2/v3/oauth.proto#envoy-v3-api-field-extensions-filters-http-oauth2-v3-oauth2config-token-cookie-chunking>)
+    #[prost(message, optional, tag = "34")]
+    pub token_cookie_chunking: ::core::option::Option<TokenCookieChunking>,
 }
 /// Nested message and enum types in `OAuth2Config`.
 pub mod o_auth2_config {

@@ -6,6 +6,7 @@ pub struct RateLimit {
     #[prost(string, tag = "1")]
     pub domain: ::prost::alloc::string::String,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimit-stage>)
+    #[deprecated]
     #[prost(uint32, tag = "2")]
     pub stage: u32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimit-request-type>)
@@ -75,6 +76,12 @@ pub struct RateLimit {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimit-enable-retry-after-header>)
     #[prost(bool, tag = "19")]
     pub enable_retry_after_header: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimit-rate-limits-override-option>)
+    #[prost(
+        enumeration = "super::super::super::super::common::ratelimit::v3::RateLimitsOverrideOption",
+        tag = "20"
+    )]
+    pub rate_limits_override_option: i32,
 }
 /// Nested message and enum types in `RateLimit`.
 pub mod rate_limit {
@@ -130,9 +137,11 @@ impl ::prost::Name for RateLimit {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RateLimitPerRoute {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimitperroute-vh-rate-limits>)
+    #[deprecated]
     #[prost(enumeration = "rate_limit_per_route::VhRateLimitsOptions", tag = "1")]
     pub vh_rate_limits: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimitperroute-override-option>)
+    #[deprecated]
     #[prost(enumeration = "rate_limit_per_route::OverrideOptions", tag = "2")]
     pub override_option: i32,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimitperroute-rate-limits>)
@@ -143,6 +152,12 @@ pub struct RateLimitPerRoute {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimitperroute-domain>)
     #[prost(string, tag = "4")]
     pub domain: ::prost::alloc::string::String,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/ratelimit/v3/rate_limit.proto#envoy-v3-api-field-extensions-filters-http-ratelimit-v3-ratelimitperroute-rate-limits-override-option>)
+    #[prost(
+        enumeration = "super::super::super::super::common::ratelimit::v3::RateLimitsOverrideOption",
+        tag = "5"
+    )]
+    pub rate_limits_override_option: i32,
 }
 /// Nested message and enum types in `RateLimitPerRoute`.
 pub mod rate_limit_per_route {

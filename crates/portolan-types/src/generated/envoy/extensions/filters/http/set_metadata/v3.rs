@@ -15,6 +15,9 @@ pub struct Metadata {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/set_metadata/v3/set_metadata.proto#envoy-v3-api-field-extensions-filters-http-set-metadata-v3-metadata-typed-value>)
     #[prost(message, optional, tag = "4")]
     pub typed_value: ::core::option::Option<crate::Any>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/set_metadata/v3/set_metadata.proto#envoy-v3-api-field-extensions-filters-http-set-metadata-v3-metadata-filter-state>)
+    #[prost(message, optional, tag = "5")]
+    pub filter_state: ::core::option::Option<FilterStateSource>,
 }
 impl ::prost::Name for Metadata {
     const NAME: &'static str = "Metadata";
@@ -24,6 +27,25 @@ impl ::prost::Name for Metadata {
     }
     fn type_url() -> ::prost::alloc::string::String {
         "type.googleapis.com/envoy.extensions.filters.http.set_metadata.v3.Metadata"
+            .into()
+    }
+}
+/// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/set_metadata/v3/set_metadata.proto#envoy-v3-api-msg-extensions-filters-http-set-metadata-v3-filterstatesource>)
+#[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct FilterStateSource {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/set_metadata/v3/set_metadata.proto#envoy-v3-api-field-extensions-filters-http-set-metadata-v3-filterstatesource-key>)
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+}
+impl ::prost::Name for FilterStateSource {
+    const NAME: &'static str = "FilterStateSource";
+    const PACKAGE: &'static str = "envoy.extensions.filters.http.set_metadata.v3";
+    fn full_name() -> ::prost::alloc::string::String {
+        "envoy.extensions.filters.http.set_metadata.v3.FilterStateSource".into()
+    }
+    fn type_url() -> ::prost::alloc::string::String {
+        "type.googleapis.com/envoy.extensions.filters.http.set_metadata.v3.FilterStateSource"
             .into()
     }
 }

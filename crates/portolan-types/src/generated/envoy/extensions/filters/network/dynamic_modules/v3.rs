@@ -17,6 +17,42 @@ pub struct DynamicModuleNetworkFilter {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/dynamic_modules/v3/dynamic_modules.proto#envoy-v3-api-field-extensions-filters-network-dynamic-modules-v3-dynamicmodulenetworkfilter-terminal-filter>)
     #[prost(bool, tag = "4")]
     pub terminal_filter: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/dynamic_modules/v3/dynamic_modules.proto#envoy-v3-api-field-extensions-filters-network-dynamic-modules-v3-dynamicmodulenetworkfilter-access-log>)
+    #[prost(message, repeated, tag = "5")]
+    pub access_log: ::prost::alloc::vec::Vec<
+        super::super::super::super::super::config::accesslog::v3::AccessLog,
+    >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/dynamic_modules/v3/dynamic_modules.proto#envoy-v3-api-field-extensions-filters-network-dynamic-modules-v3-dynamicmodulenetworkfilter-access-log-options>)
+    #[prost(message, optional, tag = "6")]
+    pub access_log_options: ::core::option::Option<
+        dynamic_module_network_filter::AccessLogOptions,
+    >,
+}
+/// Nested message and enum types in `DynamicModuleNetworkFilter`.
+pub mod dynamic_module_network_filter {
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/dynamic_modules/v3/dynamic_modules.proto#envoy-v3-api-msg-extensions-filters-network-dynamic-modules-v3-dynamicmodulenetworkfilter-accesslogoptions>)
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+    #[prost(skip_debug)]
+    pub struct AccessLogOptions {
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/dynamic_modules/v3/dynamic_modules.proto#envoy-v3-api-field-extensions-filters-network-dynamic-modules-v3-dynamicmodulenetworkfilter-accesslogoptions-access-log-flush-interval>)
+        #[prost(message, optional, tag = "1")]
+        pub access_log_flush_interval: ::core::option::Option<::prost_types::Duration>,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/dynamic_modules/v3/dynamic_modules.proto#envoy-v3-api-field-extensions-filters-network-dynamic-modules-v3-dynamicmodulenetworkfilter-accesslogoptions-flush-access-log-on-start>)
+        #[prost(bool, tag = "2")]
+        pub flush_access_log_on_start: bool,
+    }
+    impl ::prost::Name for AccessLogOptions {
+        const NAME: &'static str = "AccessLogOptions";
+        const PACKAGE: &'static str = "envoy.extensions.filters.network.dynamic_modules.v3";
+        fn full_name() -> ::prost::alloc::string::String {
+            "envoy.extensions.filters.network.dynamic_modules.v3.DynamicModuleNetworkFilter.AccessLogOptions"
+                .into()
+        }
+        fn type_url() -> ::prost::alloc::string::String {
+            "type.googleapis.com/envoy.extensions.filters.network.dynamic_modules.v3.DynamicModuleNetworkFilter.AccessLogOptions"
+                .into()
+        }
+    }
 }
 impl ::prost::Name for DynamicModuleNetworkFilter {
     const NAME: &'static str = "DynamicModuleNetworkFilter";

@@ -49,6 +49,9 @@ pub struct ExtAuthz {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-network-ext-authz-v3-extauthz-shadow-mode>)
     #[prost(bool, tag = "12")]
     pub shadow_mode: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/ext_authz/v3/ext_authz.proto#envoy-v3-api-field-extensions-filters-network-ext-authz-v3-extauthz-check-on-new-connection>)
+    #[prost(bool, tag = "13")]
+    pub check_on_new_connection: bool,
 }
 impl ::prost::Name for ExtAuthz {
     const NAME: &'static str = "ExtAuthz";

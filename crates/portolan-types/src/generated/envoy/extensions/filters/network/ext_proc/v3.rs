@@ -113,6 +113,9 @@ pub struct MetadataOptions {
     pub receiving_namespaces: ::core::option::Option<
         metadata_options::MetadataNamespaces,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/ext_proc/v3/ext_proc.proto#envoy-v3-api-field-extensions-filters-network-ext-proc-v3-metadataoptions-send-once>)
+    #[prost(message, optional, tag = "3")]
+    pub send_once: ::core::option::Option<bool>,
 }
 /// Nested message and enum types in `MetadataOptions`.
 pub mod metadata_options {

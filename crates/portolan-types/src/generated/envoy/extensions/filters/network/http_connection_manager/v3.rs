@@ -215,6 +215,9 @@ pub struct HttpConnectionManager {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/http_connection_manager/v3/http_connection_manager.proto#envoy-v3-api-field-extensions-filters-network-http-connection-manager-v3-httpconnectionmanager-forward-proto-config>)
     #[prost(message, optional, tag = "61")]
     pub forward_proto_config: ::core::option::Option<ForwardProtoConfig>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/http_connection_manager/v3/http_connection_manager.proto#envoy-v3-api-field-extensions-filters-network-http-connection-manager-v3-httpconnectionmanager-record-route-resolution-stats>)
+    #[prost(bool, tag = "63")]
+    pub record_route_resolution_stats: bool,
     #[prost(oneof = "http_connection_manager::RouteSpecifier", tags = "3, 4, 31")]
     pub route_specifier: ::core::option::Option<http_connection_manager::RouteSpecifier>,
     #[prost(oneof = "http_connection_manager::StripPortMode", tags = "42")]

@@ -11,6 +11,12 @@ pub struct DrainAwareHttpConnectionManager {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/drain_aware_hcm.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-drainawarehttpconnectionmanager-enable-drain-with-goaway>)
     #[prost(bool, tag = "2")]
     pub enable_drain_with_goaway: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/drain_aware_hcm.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-drainawarehttpconnectionmanager-metadata-delay>)
+    #[prost(message, optional, tag = "3")]
+    pub metadata_delay: ::core::option::Option<::prost_types::Duration>,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/drain_aware_hcm.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-drainawarehttpconnectionmanager-shutdown-notice-delay>)
+    #[prost(message, optional, tag = "4")]
+    pub shutdown_notice_delay: ::core::option::Option<::prost_types::Duration>,
 }
 impl ::prost::Name for DrainAwareHttpConnectionManager {
     const NAME: &'static str = "DrainAwareHttpConnectionManager";
@@ -62,6 +68,7 @@ pub struct ReverseTunnel {
     #[prost(message, optional, tag = "1")]
     pub ping_interval: ::core::option::Option<::prost_types::Duration>,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/reverse_tunnel.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-reversetunnel-auto-close-connections>)
+    #[deprecated]
     #[prost(bool, tag = "2")]
     pub auto_close_connections: bool,
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/reverse_tunnel.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-reversetunnel-request-path>)
@@ -93,6 +100,9 @@ pub struct ReverseTunnel {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/reverse_tunnel.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-reversetunnel-enable-connection-limit>)
     #[prost(bool, tag = "9")]
     pub enable_connection_limit: bool,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/network/reverse_tunnel/v3/reverse_tunnel.proto#envoy-v3-api-field-extensions-filters-network-reverse-tunnel-v3-reversetunnel-handshake-timeout>)
+    #[prost(message, optional, tag = "11")]
+    pub handshake_timeout: ::core::option::Option<::prost_types::Duration>,
 }
 impl ::prost::Name for ReverseTunnel {
     const NAME: &'static str = "ReverseTunnel";

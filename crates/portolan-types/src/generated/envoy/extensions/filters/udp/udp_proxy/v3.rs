@@ -62,6 +62,11 @@ pub struct UdpProxyConfig {
     pub access_log_options: ::core::option::Option<
         udp_proxy_config::UdpAccessLogOptions,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/udp/udp_proxy/v3/udp_proxy.proto#envoy-v3-api-field-extensions-filters-udp-udp-proxy-v3-udpproxyconfig-upstream-packet-writer-config>)
+    #[prost(message, optional, tag = "14")]
+    pub upstream_packet_writer_config: ::core::option::Option<
+        super::super::super::super::super::config::core::v3::TypedExtensionConfig,
+    >,
     #[prost(oneof = "udp_proxy_config::RouteSpecifier", tags = "2, 9")]
     pub route_specifier: ::core::option::Option<udp_proxy_config::RouteSpecifier>,
 }
@@ -172,6 +177,11 @@ pub mod udp_proxy_config {
         /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/udp/udp_proxy/v3/udp_proxy.proto#envoy-v3-api-field-extensions-filters-udp-udp-proxy-v3-udpproxyconfig-udptunnelingconfig-propagate-response-trailers>)
         #[prost(bool, tag = "11")]
         pub propagate_response_trailers: bool,
+        /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/udp/udp_proxy/v3/udp_proxy.proto#envoy-v3-api-field-extensions-filters-udp-udp-proxy-v3-udpproxyconfig-udptunnelingconfig-formatters>)
+        #[prost(message, repeated, tag = "12")]
+        pub formatters: ::prost::alloc::vec::Vec<
+            super::super::super::super::super::super::config::core::v3::TypedExtensionConfig,
+        >,
     }
     /// Nested message and enum types in `UdpTunnelingConfig`.
     pub mod udp_tunneling_config {

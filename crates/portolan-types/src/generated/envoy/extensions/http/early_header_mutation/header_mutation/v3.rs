@@ -8,6 +8,11 @@ pub struct HeaderMutation {
     pub mutations: ::prost::alloc::vec::Vec<
         super::super::super::super::super::config::common::mutation_rules::v3::HeaderMutation,
     >,
+    /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/http/early_header_mutation/header_mutation/v3/header_mutation.proto#envoy-v3-api-field-extensions-http-early-header-mutation-header-mutation-v3-headermutation-formatters>)
+    #[prost(message, repeated, tag = "2")]
+    pub formatters: ::prost::alloc::vec::Vec<
+        super::super::super::super::super::config::core::v3::TypedExtensionConfig,
+    >,
 }
 impl ::prost::Name for HeaderMutation {
     const NAME: &'static str = "HeaderMutation";

@@ -88,6 +88,7 @@ pub mod o_auth2 {
     pub enum AuthType {
         BasicAuth = 0,
         UrlEncodedBody = 1,
+        TlsClientAuth = 2,
     }
     impl AuthType {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -98,6 +99,7 @@ pub mod o_auth2 {
             match self {
                 Self::BasicAuth => "BASIC_AUTH",
                 Self::UrlEncodedBody => "URL_ENCODED_BODY",
+                Self::TlsClientAuth => "TLS_CLIENT_AUTH",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -105,6 +107,7 @@ pub mod o_auth2 {
             match value {
                 "BASIC_AUTH" => Some(Self::BasicAuth),
                 "URL_ENCODED_BODY" => Some(Self::UrlEncodedBody),
+                "TLS_CLIENT_AUTH" => Some(Self::TlsClientAuth),
                 _ => None,
             }
         }
