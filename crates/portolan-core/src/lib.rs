@@ -36,7 +36,6 @@ mod nack_reader;
 mod name;
 mod node;
 pub mod node_hash;
-mod overlay;
 mod peer;
 mod peer_queue;
 mod pool;
@@ -74,8 +73,6 @@ pub use name::Name;
 pub use node::{Locality, MetadataValue, Node};
 #[doc(inline)]
 pub use node_hash::{GroupKey, NodeHash, NodeId};
-#[doc(hidden)]
-pub use overlay::{Overlay, OverlayEntry};
 pub use peer::Peer;
 #[doc(hidden)]
 pub use peer_queue::{PeerQueue, QueuePlace};

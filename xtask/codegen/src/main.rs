@@ -12,10 +12,11 @@
 //! 4. Generates one file per package with clients and servers, the module tree, and `descriptors.bin`, which contains the linked schema
 //!    with options but without comments. `strings.rs` lists the strings in the requests of Envoy's other services.
 //! 5. Writes the validation rules of all messages as tables to `crates/portolan-consistency/src/schema/generated`. An unknown kind of
-//!    rule is an error.
+//!    rule is an error. Also writes the table of field numbers to `crates/portolan-core/src/internal/generated`.
 
 mod documentation;
 mod families;
+mod field_numbers;
 mod names;
 mod output;
 mod packages;
@@ -38,6 +39,7 @@ use crate::packages::Packages;
 use crate::rust::Files;
 use crate::schema::Schema;
 
+const FIELD_NUMBERS: &str = "crates/portolan-core/src/internal/generated";
 const TYPES: &str = "crates/portolan-types/src/generated";
 const PLAN: &str = "crates/portolan-consistency/src/schema/generated";
 const TESTBED: &str = "crates/portolan-testkit/src/testbed/generated";
@@ -79,6 +81,7 @@ fn run() -> Result<()> {
             plan::generate(schema.pool(), sources::unreleased(root)?)?,
         ),
         (TESTBED, testbed(root)?),
+        (FIELD_NUMBERS, field_numbers::generate(schema.pool())?),
     ] {
         let target = root.join(directory);
         if check {

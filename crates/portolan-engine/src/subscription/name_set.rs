@@ -1,7 +1,9 @@
 use alloc::vec::Vec;
 use core::iter;
 
-use portolan_core::{Name, Overlay, OverlayEntry, Resource, ResourceSet};
+use portolan_core::{Name, Resource, ResourceSet};
+
+use super::overlay::{Overlay, OverlayEntry};
 
 /// Up to this many names are stored one by one, even if a set has them all.
 pub(super) const FEW: usize = 32;
@@ -209,8 +211,8 @@ impl NameSet {
 fn contains(entry: OverlayEntry<'_, bool>) -> bool {
     match entry {
         OverlayEntry::Patched(named) => *named,
-        OverlayEntry::Base(_) => true,
-        _ => false,
+        OverlayEntry::Base => true,
+        OverlayEntry::Unknown => false,
     }
 }
 

@@ -1,5 +1,6 @@
 //! Counts the endpoints that a snapshot loses.
 
+use portolan_core::internal::LogPhrase;
 use portolan_core::internal::field_numbers::{self, assignment, locality_endpoints};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
@@ -15,7 +16,7 @@ use crate::endpoint_list::ENDPOINT_LIST;
 #[error(
     "loss of endpoints denied: {}{}",
     self.summary(),
-    self.remedy.advice("; to publish it, call `Publisher::confirm_deletion`")
+    self.remedy.advice(LogPhrase::ConfirmDeletion)
 )]
 pub struct EndpointLoss {
     held: usize,

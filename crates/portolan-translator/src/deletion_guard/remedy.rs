@@ -32,11 +32,13 @@ impl Remedy {
     }
 
     /// The end of the message. `confirm` is the error's text for [`Confirm`](Self::Confirm).
-    pub(super) fn advice(self, confirm: &'static str) -> &'static str {
+    pub(super) fn advice(self, confirm: LogPhrase) -> String {
         match self {
-            Self::Confirm => confirm,
-            Self::Allow => "; to publish it, update the model with `Change::allow_mass_deletion`",
-            Self::None => "",
+            Self::Confirm => format!("; {}", confirm.text()),
+            Self::Allow => {
+                "; to publish it, update the model with `Change::allow_mass_deletion`".to_owned()
+            }
+            Self::None => String::new(),
         }
     }
 }

@@ -1,33 +1,31 @@
-use std::collections::BTreeMap;
+use alloc::collections::BTreeMap;
 
-use crate::{Name, Resource, ResourceSet};
+use portolan_core::{Name, Resource, ResourceSet};
 
 /// A large shared set with a small private patch. A stream uses it to store its subscribed or delivered names.
 ///
 /// Thousands of streams with nearly the same names share one base and differ in a few entries. The memory of a stream
 /// therefore does not grow with the collection. The user of an overlay defines the meaning of the patch entries.
 #[derive(Clone, Debug)]
-pub struct Overlay<P> {
+pub(super) struct Overlay<P> {
     base: Option<ResourceSet>,
     patch: BTreeMap<Name, P>,
 }
 
 /// The entry of an [`Overlay`] for a name.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub enum OverlayEntry<'a, P> {
+pub(super) enum OverlayEntry<'a, P> {
     /// The patch has an entry for the name. It takes precedence over the base.
     Patched(&'a P),
     /// Only the base has the name.
-    Base(&'a Resource),
+    Base,
     /// Neither the patch nor the base has the name.
     Unknown,
 }
 
 impl<P> Overlay<P> {
     /// Creates an overlay without entries.
-    #[must_use]
-    pub const fn new() -> Self {
+    pub(super) const fn new() -> Self {
         Self {
             base: None,
             patch: BTreeMap::new(),
@@ -35,8 +33,7 @@ impl<P> Overlay<P> {
     }
 
     /// Creates an overlay with the entries of `base` and an empty patch.
-    #[must_use]
-    pub const fn on(base: ResourceSet) -> Self {
+    pub(super) const fn on(base: ResourceSet) -> Self {
         Self {
             base: Some(base),
             patch: BTreeMap::new(),
@@ -44,36 +41,33 @@ impl<P> Overlay<P> {
     }
 
     /// The base.
-    #[must_use]
-    pub fn base(&self) -> Option<&ResourceSet> {
+    pub(super) fn base(&self) -> Option<&ResourceSet> {
         self.base.as_ref()
     }
 
     /// The patch, sorted by name.
-    #[must_use]
-    pub fn patch(&self) -> &BTreeMap<Name, P> {
+    pub(super) fn patch(&self) -> &BTreeMap<Name, P> {
         &self.patch
     }
 
     /// The entry for a name.
-    #[must_use]
-    pub fn get(&self, name: &str) -> OverlayEntry<'_, P> {
+    pub(super) fn get(&self, name: &str) -> OverlayEntry<'_, P> {
         if let Some(entry) = self.patch.get(name) {
             return OverlayEntry::Patched(entry);
         }
         match self.base.as_ref().and_then(|base| base.entry(name)) {
-            Some(resource) => OverlayEntry::Base(resource),
+            Some(_) => OverlayEntry::Base,
             None => OverlayEntry::Unknown,
         }
     }
 
     /// Sets the patch entry of a name.
-    pub fn set(&mut self, name: Name, entry: P) {
+    pub(super) fn set(&mut self, name: Name, entry: P) {
         self.patch.insert(name, entry);
     }
 
     /// Removes the patch entry of a name, so that the base applies again.
-    pub fn unset(&mut self, name: &str) -> Option<P> {
+    pub(super) fn unset(&mut self, name: &str) -> Option<P> {
         self.patch.remove(name)
     }
 
@@ -81,7 +75,7 @@ impl<P> Overlay<P> {
     /// in the new base, and returns the new patch entry, or `None` to remove it. Other patch entries remain.
     ///
     /// Costs O(difference of the bases).
-    pub fn rebase(
+    pub(super) fn rebase(
         &mut self,
         base: ResourceSet,
         mut entry: impl FnMut(&Name, OverlayEntry<'_, P>, Option<&Resource>) -> Option<P>,
@@ -114,8 +108,13 @@ impl<P> Default for Overlay<P> {
 
 #[cfg(test)]
 mod tests {
+    use alloc::borrow::ToOwned;
+    use alloc::string::String;
+    use alloc::vec::Vec;
+
+    use portolan_core::well_known::ENDPOINT;
+
     use super::*;
-    use crate::well_known::ENDPOINT;
 
     fn set(names: &[&str]) -> ResourceSet {
         let resources = names
@@ -127,7 +126,7 @@ mod tests {
     fn names(overlay: &Overlay<bool>, all: &[&str]) -> Vec<String> {
         let held = |n: &&&str| match overlay.get(n) {
             OverlayEntry::Patched(held) => *held,
-            OverlayEntry::Base(_) => true,
+            OverlayEntry::Base => true,
             OverlayEntry::Unknown => false,
         };
         all.iter().filter(held).map(|n| (*n).to_owned()).collect()
@@ -153,7 +152,7 @@ mod tests {
         overlay.rebase(set(&["b", "c", "d", "e"]), |_, was, is| {
             let was = match was {
                 OverlayEntry::Patched(held) => *held,
-                OverlayEntry::Base(_) => true,
+                OverlayEntry::Base => true,
                 OverlayEntry::Unknown => false,
             };
             (was != is.is_some()).then_some(was)
