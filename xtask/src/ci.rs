@@ -1,12 +1,17 @@
 //! The gates of the two tiers, and the lanes of the first. `tier.rs` runs them.
 
-use crate::tier::{Gate, Lane, gate};
-use crate::{
-    adapters, alerts, api, attack, book, codegen, conformance, day, dependencies, docs, features,
-    first_contact, fmt, growth, grpc, install, interop, layers, lint, minimal, msrv, page, program,
-    quick, scripts, settings, sizes, spelling, status, test, test_envoy, traffic, upgrade,
-    validate_diff, verdicts, version, words, workflows,
+use crate::clients_lane::{day, first_contact, grpc, interop, test_envoy, traffic};
+use crate::nightly::{
+    adapters, attack, clients, codegen, docs, features, growth, install, minimal, msrv,
+    other_dependencies, page, status, validate_diff, verdicts,
 };
+use crate::program;
+use crate::static_lane::{
+    alerts, api, book, dependencies, fmt, layers, lint, scripts, settings, sizes, spelling,
+    upgrade, version, words, workflows,
+};
+use crate::tests_lane::{conformance, quick, test};
+use crate::tier::{Gate, Lane, gate};
 
 /// The gates for each change. No lane needs another one, so the workflow `ci.yml` has a job for each.
 pub(crate) const CI: &[Lane] = &[
@@ -61,8 +66,8 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("long-day", "the gate day for longer, with a new seed and the stated time limits", day::long),
     gate("grpc-go", "grpc-go loses no calls while its configuration changes", grpc::go),
     gate("grpc-rules", "grpcio and grpc-go behave as the checks say, for each rule about gRPC", grpc::rules),
-    gate("junction", "junction-core, a delta client, follows changes and survives a restart", crate::clients::junction),
-    gate("tonic-canary", "the example with a tonic-xds client follows its canary", crate::clients::tonic_canary),
+    gate("junction", "junction-core, a delta client, follows changes and survives a restart", clients::junction),
+    gate("tonic-canary", "the example with a tonic-xds client follows its canary", clients::tonic_canary),
     gate("attack", "hostile clients do not affect others", attack::run),
     gate("page", "the fleet page works in a browser", page::run),
     gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),
@@ -84,7 +89,7 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("upgrade-tests", "the tests of the last release's examples pass after the upgrade steps", upgrade::tests),
     gate("features", "each feature of each library compiles alone", features::run),
     gate("install", "each package builds, and the first chapter and `cargo install` work from them and from the last commit", install::run),
-    gate("other-versions", "programs build beside other versions of rusqlite, and export metrics with each exporter", crate::other_dependencies::run),
+    gate("other-versions", "programs build beside other versions of rusqlite, and export metrics with each exporter", other_dependencies::run),
     gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),
     gate("msrv", "compiles with the oldest supported Rust", msrv::run),
     gate("minimal", "compiles with the oldest allowed dependencies", minimal::run),

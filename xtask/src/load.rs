@@ -2,9 +2,10 @@
 
 use anyhow::{Context, Result};
 
+use crate::clients_lane::{grpc, interop};
+use crate::go;
 use crate::program::{self, Profile, Program};
 use crate::workspace::{Workspace, succeed};
-use crate::{go, grpc, interop};
 
 /// Runs a benchmark of the cache and the server. Without Go or its modules, its table does not include go-control-plane.
 /// With `--release` as the first option, the build has no link-time optimization.

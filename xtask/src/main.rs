@@ -1,62 +1,27 @@
 //! All tasks of the project: `cargo xtask <command>`.
 
-mod adapters;
-mod alerts;
-mod api;
-mod attack;
-mod book;
 mod ci;
-mod clients;
-mod codegen;
-mod conformance;
-mod day;
-mod dependencies;
-mod docs;
-mod features;
-mod first_contact;
-mod fmt;
+mod clients_lane;
 mod go;
-mod growth;
-mod grpc;
-mod import_cycles;
-mod install;
-mod interop;
-mod layers;
-mod lint;
 mod load;
 mod metadata;
-mod minimal;
-mod msrv;
-mod other_dependencies;
-mod page;
+mod nightly;
 mod program;
 mod publish;
 mod python;
-mod quick;
-mod scripts;
-mod settings;
-mod shared_build;
-mod sizes;
-mod spelling;
-mod status;
-mod test;
-mod test_envoy;
+mod static_lane;
+mod tests_lane;
 mod tier;
 mod tools;
-mod traffic;
-mod unbuilt_tests;
-mod upgrade;
-mod validate_diff;
-mod verdicts;
-mod version;
-mod words;
-mod workflows;
 mod workspace;
 
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 
+use crate::clients_lane::{day, grpc, traffic};
+use crate::nightly::{adapters, attack, clients, codegen, page, validate_diff};
+use crate::static_lane::{api, settings, upgrade};
 use crate::tier::Lane;
 use crate::workspace::Workspace;
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::adapters::COMMAND_WITH_ETCD;
+use crate::nightly::adapters::COMMAND_WITH_ETCD;
 use crate::workspace::{Workspace, capture, succeed};
 
 /// The binaries that the lane `clients` runs. A gate builds a missing one itself, which only takes longer.

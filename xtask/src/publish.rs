@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use self::readmes::EditedFiles;
-use crate::adapters;
+use crate::nightly::adapters;
 use crate::workspace::{Workspace, capture};
 
 /// After its first five new crates, the registry accepts one in ten minutes.
