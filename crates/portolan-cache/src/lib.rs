@@ -54,8 +54,8 @@
 //!
 //! # Limits of this crate
 //!
-//! The caches do not process nonces or ACKs, and do not decide which resources a client receives. This is the task of
-//! the protocol engine. They neither store data on disk nor delay or check snapshots. The crate has no threads, clocks
+//! The caches only forward ACKs and NACKs. The protocol engine processes nonces, and decides which resources a client
+//! receives. The caches neither store data on disk nor delay or check snapshots. The crate has no threads, clocks
 //! or async runtime.
 
 mod contain;

@@ -127,7 +127,7 @@ mod tests {
         let page = |rows| table(rows - 1, 1) + &table(1, 1);
         assert_eq!(judge_known_limits(&page(MAX_ROWS)).unwrap(), MAX_ROWS);
         let error = judge_known_limits(&page(MAX_ROWS + 1)).unwrap_err();
-        assert!(error.to_string().contains("has 81 rows"), "{error}");
+        assert!(error.to_string().contains("has 61 rows"), "{error}");
     }
 
     #[test]
