@@ -111,10 +111,10 @@ impl Membership {
 
     /// Takes part until `signal` completes. Controls the [readiness](XdsServer::set_ready) of the server from this call on.
     /// `source` follows the model for `publisher`, and does not need to be in etcd.
-    pub fn run<M, G: GroupKey, D>(
+    pub fn run<M, G: GroupKey>(
         self,
         xds: &XdsServer,
-        publisher: &Publisher<M, G, D>,
+        publisher: &Publisher<M, G>,
         source: &Follower,
         balancer: Balancer,
         signal: impl Future,
@@ -149,10 +149,10 @@ impl Membership {
         })
     }
 
-    async fn balance<M, G: GroupKey, D>(
+    async fn balance<M, G: GroupKey>(
         &self,
         xds: &XdsServer,
-        publisher: &Publisher<M, G, D>,
+        publisher: &Publisher<M, G>,
         source: &Follower,
         mut balancer: Balancer,
         ready: &watch::Sender<bool>,

@@ -96,7 +96,7 @@ pub(crate) enum Holds {
 
 /// A field in a path.
 #[derive(Clone, Copy)]
-pub(crate) struct At(pub(super) &'static str, pub(super) u32);
+pub(crate) struct At(pub(crate) &'static str, pub(crate) u32);
 
 /// A resource that the message requests by name through a `ConfigSource`.
 pub(crate) struct Discovers {
