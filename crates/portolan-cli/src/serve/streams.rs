@@ -18,8 +18,8 @@ pub(super) struct StreamArgs {
     /// [default: no limit].
     #[arg(long, value_name = "NUMBER")]
     max_streams: Option<NonZero<usize>>,
-    /// Refuse a node that would create a further group with `RESOURCE_EXHAUSTED`. Each folder counts, and so does each other name that
-    /// nodes use or have used within the last minute [default: no limit].
+    /// Refuse a node that would create a further group with `RESOURCE_EXHAUSTED`. Each name counts that nodes use or have used
+    /// within the last minute, with or without a folder [default: no limit].
     #[arg(long, value_name = "NUMBER")]
     max_groups: Option<NonZero<usize>>,
     /// Treat the names that a reconnecting delta client lists in `initial_resource_versions` as subscriptions, as Istio does.
