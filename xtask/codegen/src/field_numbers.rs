@@ -45,6 +45,8 @@ const MESSAGES: &[(&str, &str)] = &[
     ("secret", "envoy.extensions.transport_sockets.tls.v3.Secret"),
     ("socket_address", "envoy.config.core.v3.SocketAddress"),
     ("spiffe_validator", "envoy.extensions.transport_sockets.tls.v3.SPIFFECertValidatorConfig"),
+    ("string_matcher", "envoy.type.matcher.v3.StringMatcher"),
+    ("subject_alt_name_matcher", "envoy.extensions.transport_sockets.tls.v3.SubjectAltNameMatcher"),
     ("subset", "envoy.extensions.load_balancing_policies.subset.v3.Subset"),
     ("tls_certificate", "envoy.extensions.transport_sockets.tls.v3.TlsCertificate"),
     ("transport_socket", "envoy.config.core.v3.TransportSocket"),

@@ -144,7 +144,7 @@ pub(crate) fn describe_waiting(waiting: &[WaitingTrust]) -> Option<String> {
 pub(crate) fn describe_lockout(waiting: &[WaitingTrust]) -> Option<String> {
     let WaitingTrust { secret, cause, .. } = waiting.iter().find(|one| !one.has_authority)?;
     Some(format!(
-        "the model has replaced all authorities of the secret {secret:?}, and the change of {cause} may restrict the peers of the new ones; revert the source instead"
+        "the model has replaced all authorities of the secret {secret:?}, or all its names or pins, and the change of {cause} may restrict the peers of the new ones; revert the source instead"
     ))
 }
 

@@ -131,6 +131,22 @@ fn a_denied_restriction_withholds_a_new_authority_but_no_revocation_even_after_a
 }
 
 #[test]
+fn a_denial_reports_a_bundle_that_admits_no_peer() {
+    let [staff, partner, _] = &authorities();
+    process(tempdir().unwrap().path(), async |plane| {
+        let reports_lockout = || {
+            let problem = plane.publisher().status().problems().remove(0);
+            problem.reason.contains("refuse all peers")
+        };
+        assert!(publish(&plane, &[staff], "/", "web", 12).await);
+        assert!(!publish(&plane, &[staff, partner], "/public", "web", 0).await);
+        assert!(!reports_lockout());
+        assert!(!publish(&plane, &[partner], "/public", "web", 0).await);
+        assert!(reports_lockout());
+    });
+}
+
+#[test]
 fn a_new_authority_passes_a_denied_move() {
     let [staff, partner, _] = &authorities();
     process(tempdir().unwrap().path(), async |plane| {

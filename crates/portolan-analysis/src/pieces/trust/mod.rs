@@ -9,9 +9,11 @@
 //! | this one | finds the held changes behind the users of a bundle |
 //! | `harmless.rs` | lists the changes that refuse no client |
 //! | `narrowed.rs` | removes from one validation context what another one lacks |
+//! | `peers.rs` | does so for their names and pins |
 
 mod harmless;
 mod narrowed;
+mod peers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +54,7 @@ pub struct NarrowedTrust {
     pub secret: Resource,
     /// A resource whose held change may refuse a peer of the newest context.
     pub cause: Piece,
-    /// Whether `secret` still trusts any authority.
+    /// Whether `secret` still has an authority, and a name or pin if it needs one.
     pub has_authority: bool,
 }
 

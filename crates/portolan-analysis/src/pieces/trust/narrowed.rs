@@ -1,12 +1,13 @@
 //! Applies the revocations of the newest validation context to the held one, and nothing else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use portolan_core::internal::field_numbers::{
     any, data_source, spiffe_validator, trust_domain, typed_extension_config, validation_context,
 };
 use portolan_core::internal::protobuf;
 
+use super::peers::{self, NAMES, PINS, peers};
 use crate::wire;
 
 /// The second field determines the lists that the first must contain.
@@ -18,16 +19,6 @@ const REVOCATION_FIELDS: [u32; 2] = [
 const PERMISSIONS: [u32; 2] = [
     validation_context::ALLOW_EXPIRED_CERTIFICATE,
     validation_context::TRUST_CHAIN_VERIFICATION,
-];
-/// The hashes of certificates and of public keys. A peer must match one entry of either list.
-const PINS: [u32; 2] = [
-    validation_context::VERIFY_CERTIFICATE_HASH,
-    validation_context::VERIFY_CERTIFICATE_SPKI,
-];
-/// The same for the matchers of names, with and without a type.
-const NAMES: [u32; 2] = [
-    validation_context::MATCH_SUBJECT_ALT_NAMES,
-    validation_context::MATCH_TYPED_SUBJECT_ALT_NAMES,
 ];
 
 /// Stands in for an empty list of names or pins, which would admit each peer. No certificate has this hash.
@@ -72,6 +63,13 @@ pub(super) fn narrowed(held: &[u8], newest: &[u8]) -> Narrowed {
         );
         has_authority = common.has_authority;
     }
+    // A first authority only restricts pinned peers, and Envoy NACKs a list of names without one.
+    if !peers(held, PINS).is_empty()
+        && let Some(authorities) = newest_fields.get(&validation_context::TRUSTED_CA)
+    {
+        let first_authorities = fields.entry(validation_context::TRUSTED_CA);
+        first_authorities.or_insert_with(|| authorities.clone());
+    }
     if let Some([held, newest]) = both([held, newest], validation_context::CUSTOM_VALIDATOR_CONFIG)
         && let Some(common) = common_trust_domains(held, newest)
     {
@@ -96,7 +94,7 @@ pub(super) fn narrowed(held: &[u8], newest: &[u8]) -> Narrowed {
     }
     let mut admits_a_peer = true;
     for numbers in [PINS, NAMES] {
-        let Some(common) = common_peers(held, newest, numbers) else {
+        let Some(common) = peers::common(peers(held, numbers), peers(newest, numbers)) else {
             admits_a_peer = false;
             continue;
         };
@@ -117,28 +115,6 @@ pub(super) fn narrowed(held: &[u8], newest: &[u8]) -> Narrowed {
         message: fields.into_values().flatten().collect(),
         has_authority,
     }
-}
-
-/// The entries of two lists, each with the number of its list.
-type Peers<'a> = BTreeSet<(u32, &'a [u8])>;
-
-/// The pins or names that both contexts admit. `None` if the newest one has replaced all of them.
-fn common_peers<'a>(held: &'a [u8], newest: &'a [u8], numbers: [u32; 2]) -> Option<Peers<'a>> {
-    let [held, newest] = [held, newest].map(|context| {
-        let entries =
-            |number| protobuf::repeated(context, number).map(move |entry| (number, entry));
-        Peers::from_iter(numbers.into_iter().flat_map(entries))
-    });
-    // A context without entries admits each peer.
-    if held.is_empty() {
-        return Some(newest);
-    }
-    if newest.is_empty() {
-        return Some(held);
-    }
-    // Different patterns can match the same peer, but keeping a held one could admit a revoked peer.
-    let common = Peers::from_iter(held.intersection(&newest).copied());
-    (!common.is_empty()).then_some(common)
 }
 
 /// Narrows the trust domains of a SPIFFE validator. `None` for any other validator.

@@ -283,6 +283,10 @@ fn a_replaced_name_or_pin_is_revoked_and_a_first_one_passes() {
     for (held, newest) in [
         (name("x"), name("y")),
         (name("x"), name("y").replace("exact", "prefix")),
+        (
+            name("x"),
+            name("x").replace("matcher {", "san_type: URI matcher {"),
+        ),
         (pin("11"), pin("22")),
     ] {
         let narrowed = beside_a_filter(&held, &newest).unwrap();
@@ -296,6 +300,39 @@ fn a_replaced_name_or_pin_is_revoked_and_a_first_one_passes() {
     }
     let lenient = format!("{a} trust_chain_verification: ACCEPT_UNTRUSTED");
     assert!(beside_a_filter(&lenient, &a).is_none());
+}
+
+#[test]
+fn the_narrower_of_two_name_patterns_stays() {
+    let a = trusting("a");
+    let typed = |matcher| {
+        format!("{a} match_typed_subject_alt_names {{ san_type: DNS matcher {{ {matcher} }} }}")
+    };
+    let exact = typed(r#"exact: "web.Example""#);
+    for wide in [
+        typed(r#"suffix: ".Example""#),
+        typed(r#"prefix: "web.""#),
+        typed(r#"contains: "b.E""#),
+        typed(r#"exact: "web.example" ignore_case: true"#),
+        format!(r#"{a} match_subject_alt_names {{ exact: "web.Example" }}"#),
+    ] {
+        assert!(beside_a_filter(&wide, &exact).is_none(), "{wide}");
+        let narrowed = beside_a_filter(&exact, &wide).unwrap();
+        assert_eq!(narrowed.secret.body(), context(&exact).body(), "{wide}");
+        assert!(narrowed.has_authority);
+    }
+    let other_case = typed(r#"suffix: ".example""#);
+    assert!(!beside_a_filter(&other_case, &exact).unwrap().has_authority);
+}
+
+#[test]
+fn pinned_peers_take_a_first_authority_with_its_names() {
+    let pin = r#"verify_certificate_hash: "11""#;
+    let name = r#"match_typed_subject_alt_names { matcher { exact: "web" } }"#;
+    let newest = format!("{} {name}", trusting("a"));
+    let narrowed = beside_a_filter(pin, &newest).unwrap();
+    let expected = context(&format!("{newest} {pin}"));
+    assert_eq!(narrowed.secret.body(), expected.body());
 }
 
 #[test]

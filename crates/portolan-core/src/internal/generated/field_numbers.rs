@@ -128,6 +128,7 @@ pub mod common_tls_context {
     pub const TLS_CERTIFICATE_PROVIDER_INSTANCE: u32 = 14;
     pub const KEY_LOG: u32 = 15;
     pub const CUSTOM_TLS_CERTIFICATE_SELECTOR: u32 = 16;
+    pub const MAX_SEND_FRAGMENT: u32 = 17;
 }
 
 /// `envoy.config.core.v3.ConfigSource`
@@ -264,6 +265,7 @@ pub mod health_check {
     pub const NO_TRAFFIC_HEALTHY_INTERVAL: u32 = 24;
     pub const EVENT_LOGGER: u32 = 25;
     pub const ALWAYS_LOG_HEALTH_CHECK_SUCCESS: u32 = 26;
+    pub const NAME: u32 = 27;
 }
 
 /// `envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager`
@@ -328,6 +330,7 @@ pub mod http_connection_manager {
     pub const FORWARD_CLIENT_CERT_MATCHER: u32 = 60;
     pub const FORWARD_PROTO_CONFIG: u32 = 61;
     pub const DRAIN_TIMEOUT_JITTER: u32 = 62;
+    pub const RECORD_ROUTE_RESOLUTION_STATS: u32 = 63;
 }
 
 /// `envoy.extensions.filters.http.rbac.v3.RBAC`
@@ -498,6 +501,24 @@ pub mod socket_address {
 pub mod spiffe_validator {
     pub const TRUST_DOMAINS: u32 = 1;
     pub const TRUST_BUNDLES: u32 = 2;
+}
+
+/// `envoy.type.matcher.v3.StringMatcher`
+pub mod string_matcher {
+    pub const EXACT: u32 = 1;
+    pub const PREFIX: u32 = 2;
+    pub const SUFFIX: u32 = 3;
+    pub const SAFE_REGEX: u32 = 5;
+    pub const IGNORE_CASE: u32 = 6;
+    pub const CONTAINS: u32 = 7;
+    pub const CUSTOM: u32 = 8;
+}
+
+/// `envoy.extensions.transport_sockets.tls.v3.SubjectAltNameMatcher`
+pub mod subject_alt_name_matcher {
+    pub const SAN_TYPE: u32 = 1;
+    pub const MATCHER: u32 = 2;
+    pub const OID: u32 = 3;
 }
 
 /// `envoy.extensions.load_balancing_policies.subset.v3.Subset`
