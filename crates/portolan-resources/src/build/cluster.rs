@@ -355,8 +355,13 @@ impl ClusterExt for Cluster {
         self
     }
 
-    fn with_edge_settings(self) -> Self {
-        edge::for_cluster(self)
+    fn with_edge_settings(mut self) -> Self {
+        self.per_connection_buffer_limit_bytes
+            .get_or_insert(edge::BUFFER_LIMIT);
+        match http2_options(&self) {
+            Some(_) => with_http2_options(self, edge::limit_windows),
+            None => self,
+        }
     }
 }
 

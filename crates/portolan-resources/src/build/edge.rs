@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use portolan_types::Any;
-use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::core::v3::Http2ProtocolOptions;
 use portolan_types::envoy::config::core::v3::http_protocol_options::HeadersWithUnderscoresAction;
 use portolan_types::envoy::config::listener::v3::Listener;
 use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpConnectionManager;
 
 use super::client_address;
-use super::cluster::{http2_options, with_http2_options};
 use super::duration::duration;
-use super::listener::filter_configs;
+use super::network_filters::filter_configs;
 
 const KIB: u32 = 1024;
-const BUFFER_LIMIT: u32 = 32 * KIB;
+pub(super) const BUFFER_LIMIT: u32 = 32 * KIB;
 const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) fn for_listener(mut listener: Listener) -> Listener {
@@ -54,17 +52,7 @@ pub(super) fn for_manager(mut manager: HttpConnectionManager) -> HttpConnectionM
     manager
 }
 
-pub(super) fn for_cluster(mut cluster: Cluster) -> Cluster {
-    cluster
-        .per_connection_buffer_limit_bytes
-        .get_or_insert(BUFFER_LIMIT);
-    match http2_options(&cluster) {
-        Some(_) => with_http2_options(cluster, limit_windows),
-        None => cluster,
-    }
-}
-
-fn limit_windows(http2: &mut Http2ProtocolOptions) {
+pub(super) fn limit_windows(http2: &mut Http2ProtocolOptions) {
     http2.initial_stream_window_size.get_or_insert(64 * KIB);
     http2
         .initial_connection_window_size
@@ -73,8 +61,11 @@ fn limit_windows(http2: &mut Http2ProtocolOptions) {
 
 #[cfg(test)]
 mod tests {
+    use portolan_types::envoy::config::cluster::v3::Cluster;
+
     use super::*;
     use crate::build::all_setters::*;
+    use crate::build::cluster::http2_options;
     use crate::build::{eds_cluster, http_connection_manager, http_filter_chain, listener};
 
     #[test]

@@ -73,6 +73,7 @@ mod health;
 mod health_host;
 mod jwt;
 mod listener;
+mod network_filters;
 mod network_rbac;
 mod origins;
 mod overload;

@@ -11,7 +11,7 @@ use portolan_types::envoy::extensions::transport_sockets::raw_buffer::v3::RawBuf
 
 use super::address_rules::{AddressOf, resolve_ranges};
 use super::client_address::use_client_address;
-use super::listener::filter_configs;
+use super::network_filters::filter_configs;
 use super::partial_messages::{ProxyProtocolFilter, ProxyProtocolTransport};
 use super::{listener_filter, transport_socket};
 

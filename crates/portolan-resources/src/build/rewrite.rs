@@ -8,7 +8,7 @@ use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
 use portolan_types::envoy::r#type::matcher::v3::RegexMatchAndSubstitute;
 
 use super::error::{InvalidSetting, check_path};
-use super::route_setters::HttpRouteExt as _;
+use super::route::with_segments;
 use super::text::{escape_regex, regex};
 
 pub(super) fn replace_prefix(
@@ -34,7 +34,7 @@ pub(super) fn replace_prefix(
     };
     // RE2 compares the literals behind `^` without its program, so they do not count against Envoy's limit. A group would end that.
     let start = format!("{flags}^{}", escape_regex(segments));
-    let route = route.with_path_segments(segments);
+    let route = with_segments(route, segments);
     match replacement.trim_end_matches('/') {
         // The result needs exactly one slash, whether or not the rest of the path starts with one.
         "" => substitute(CALL, route, &format!("{start}/*"), "/"),

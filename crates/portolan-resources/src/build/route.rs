@@ -187,3 +187,18 @@ pub(super) fn prefix_match(prefix: impl Into<String>) -> RouteMatch {
         ..RouteMatch::default()
     }
 }
+
+pub(super) fn with_path(mut route: Route, path: PathSpecifier) -> Route {
+    route.r#match.get_or_insert_default().path_specifier = Some(path);
+    route
+}
+
+/// Makes a route match the paths that start with these whole segments.
+pub(super) fn with_segments(route: Route, prefix: &str) -> Route {
+    // Envoy NACKs a separated prefix that ends with a slash.
+    let path = match prefix.trim_end_matches('/') {
+        "" => PathSpecifier::Prefix("/".to_owned()),
+        segments => PathSpecifier::PathSeparatedPrefix(segments.to_owned()),
+    };
+    with_path(route, path)
+}

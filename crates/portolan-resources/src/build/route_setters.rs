@@ -27,6 +27,7 @@ use super::error::{InvalidSetting, check_percent};
 use super::escape::{escaped_location, escaped_path};
 use super::global_rate_limit::descriptor;
 use super::rewrite;
+use super::route::{with_path, with_segments};
 use super::text::{self, exactly, with_prefix, with_regex};
 
 /// Setters for routes. They apply in any order, unless they state otherwise. A setter for forwarding, such as a timeout,
@@ -265,12 +266,7 @@ impl HttpRouteExt for Route {
     }
 
     fn with_path_segments(self, prefix: impl Into<String>) -> Self {
-        // Envoy NACKs a separated prefix that ends with a slash.
-        let path = match prefix.into().trim_end_matches('/') {
-            "" => PathSpecifier::Prefix("/".to_owned()),
-            segments => PathSpecifier::PathSeparatedPrefix(segments.to_owned()),
-        };
-        with_path(self, path)
+        with_segments(self, &prefix.into())
     }
 
     fn with_path_regex(self, regex: impl Into<String>) -> Self {
@@ -461,11 +457,6 @@ impl HttpRouteExt for Route {
         let code = RedirectResponseCode::Found.into();
         redirecting(self, |action| action.response_code = code)
     }
-}
-
-fn with_path(mut route: Route, path: PathSpecifier) -> Route {
-    route.r#match.get_or_insert_default().path_specifier = Some(path);
-    route
 }
 
 fn with_parameter(mut route: Route, name: String, value: StringMatcher) -> Route {
