@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
+use axum::http::Request;
 use portolan::cache::{LinearCache, OnDemandCache, RequestedName, Resolution, Resolver};
 use portolan::consistency::Checks;
 use portolan::core::node_hash::{Constant, from_fn};
@@ -91,7 +92,7 @@ async fn outcomes(plane: &Plane) -> Vec<NodeOutcome> {
 
 async fn get(routes: &axum::Router, path: &str) -> Value {
     let client = axum::extract::ConnectInfo(std::net::SocketAddr::from(([127, 0, 0, 1], 1)));
-    let request = axum::http::Request::get(path).extension(client);
+    let request = Request::get(path).extension(client);
     let request = request.body(Body::empty()).unwrap();
     let response = routes.clone().oneshot(request).await.unwrap();
     serde_json::from_slice(&to_bytes(response.into_body(), usize::MAX).await.unwrap()).unwrap()
