@@ -42,6 +42,10 @@ impl Items {
     pub(super) fn read(tree: &Workspace) -> Result<Self> {
         let mut items = Self::default();
         for path in tree.files()? {
+            // No user page shows the testkit, but pages use its words, such as `connect`, for other things.
+            if path.ends_with("/portolan-testkit.txt") {
+                continue;
+            }
             let is_published = path.starts_with("crates/") || path.starts_with("adapters/portolan");
             if path.starts_with(LISTINGS) {
                 items.add_listing(&tree.read(&path)?);
