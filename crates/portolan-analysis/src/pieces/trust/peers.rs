@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use portolan_core::internal::field_numbers::string_matcher::{
     CONTAINS, EXACT, IGNORE_CASE, PREFIX, SUFFIX,
 };
-use portolan_core::internal::field_numbers::subject_alt_name_matcher::MATCHER;
+use portolan_core::internal::field_numbers::subject_alt_name_matcher::{MATCHER, SAN_TYPE};
 use portolan_core::internal::field_numbers::validation_context::{
     MATCH_SUBJECT_ALT_NAMES, MATCH_TYPED_SUBJECT_ALT_NAMES, VERIFY_CERTIFICATE_HASH,
     VERIFY_CERTIFICATE_SPKI,
@@ -19,6 +19,9 @@ use crate::wire;
 pub(super) const PINS: [u32; 2] = [VERIFY_CERTIFICATE_HASH, VERIFY_CERTIFICATE_SPKI];
 /// The matchers of names, without and with a type. Envoy ignores the first list if the second has entries.
 pub(super) const NAMES: [u32; 2] = [MATCH_SUBJECT_ALT_NAMES, MATCH_TYPED_SUBJECT_ALT_NAMES];
+
+/// `SubjectAltNameMatcher.SanType.DNS`.
+const DNS: u64 = 2;
 
 /// The encoded entries of two lists, each with the number of its list.
 pub(super) type Peers<'a> = BTreeSet<(u32, &'a [u8])>;
@@ -100,19 +103,36 @@ impl NamePattern {
         if !covers_type || !covers_case {
             return false;
         }
-        let [wide_text, narrow_text] = [&self.text, &narrow.text].map(|text| {
+        let mut certain = (narrow.comparison, narrow.text.as_str());
+        if self.comparison != EXACT
+            && let Some(parent) = narrow.parent_domain()
+        {
+            certain = (SUFFIX, parent);
+        }
+        let (narrow_comparison, narrow_text) = certain;
+        let [wide_text, narrow_text] = [&self.text, narrow_text].map(|text| {
             if self.ignores_case {
                 Cow::Owned(text.to_ascii_lowercase())
             } else {
-                Cow::Borrowed(text.as_str())
+                Cow::Borrowed(text)
             }
         });
-        match (self.comparison, narrow.comparison) {
+        match (self.comparison, narrow_comparison) {
             (EXACT, EXACT) => narrow_text == wide_text,
             (PREFIX, EXACT | PREFIX) => narrow_text.starts_with(&*wide_text),
             (SUFFIX, EXACT | SUFFIX) => narrow_text.ends_with(&*wide_text),
             (CONTAINS, _) => narrow_text.contains(&*wide_text),
             _ => false,
         }
+    }
+
+    /// An exact DNS name from its first dot on. Only that part is in each matching certificate, because the first label can be a
+    /// wildcard there (`Utility::dnsNameMatch`).
+    fn parent_domain(&self) -> Option<&str> {
+        let is_dns = |name_type: &[u8]| wire::get_varint(name_type, SAN_TYPE) == Ok(Some(DNS));
+        if self.comparison != EXACT || !self.name_type.as_deref().is_none_or(is_dns) {
+            return None;
+        }
+        Some(&self.text[self.text.find('.')?..])
     }
 }

@@ -311,8 +311,7 @@ fn the_narrower_of_two_name_patterns_stays() {
     let exact = typed(r#"exact: "web.Example""#);
     for wide in [
         typed(r#"suffix: ".Example""#),
-        typed(r#"prefix: "web.""#),
-        typed(r#"contains: "b.E""#),
+        typed(r#"contains: ".Ex""#),
         typed(r#"exact: "web.example" ignore_case: true"#),
         format!(r#"{a} match_subject_alt_names {{ exact: "web.Example" }}"#),
     ] {
@@ -321,8 +320,18 @@ fn the_narrower_of_two_name_patterns_stays() {
         assert_eq!(narrowed.secret.body(), context(&exact).body(), "{wide}");
         assert!(narrowed.has_authority);
     }
-    let other_case = typed(r#"suffix: ".example""#);
-    assert!(!beside_a_filter(&other_case, &exact).unwrap().has_authority);
+    // The exact name also admits `*.Example`, which the last two patterns refuse.
+    for other in [
+        r#"suffix: ".example""#,
+        r#"prefix: "web.""#,
+        r#"suffix: "b.Example""#,
+    ] {
+        let narrowed = beside_a_filter(&typed(other), &exact).unwrap();
+        assert!(!narrowed.has_authority, "{other}");
+    }
+    let uri = |matcher| typed(matcher).replace("DNS", "URI");
+    let workload = uri(r#"exact: "spiffe://a.example/web""#);
+    assert!(beside_a_filter(&uri(r#"prefix: "spiffe://a.example/""#), &workload).is_none());
 }
 
 #[test]
