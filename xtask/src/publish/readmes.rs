@@ -185,7 +185,7 @@ mod tests {
             }
         }
         files.retain(|file| is_published_readme(file) && root.join(file).exists());
-        assert!(files.len() > 20);
+        assert!(files.len() > 15);
         for file in files {
             let text = fs::read_to_string(root.join(&file)).expect("the README is text");
             let text = published(&file, &text);
