@@ -9,3 +9,4 @@ mod reader;
 mod repairs;
 mod reports;
 mod retry;
+mod within_a_turn;
