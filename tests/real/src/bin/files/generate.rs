@@ -3,6 +3,9 @@
 use fastrand::Rng;
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
+/// The fields that the tested Envoy lacks. It ignores them, whatever their values are.
+const UNRELEASED: &str = include_str!("../../../../../proto/unreleased.txt");
+
 /// The packages whose messages are generated. Together they have each kind of field.
 const PACKAGES: [&str; 5] = [
     "envoy.config.cluster.v3",
@@ -92,6 +95,7 @@ impl Generator<'_> {
 
     fn fields(&mut self, message: &MessageDescriptor, depth: u8) -> Vec<(String, Tree)> {
         let mut fields: Vec<_> = message.fields().collect();
+        fields.retain(|field| !UNRELEASED.lines().any(|name| name == field.full_name()));
         self.rng.shuffle(&mut fields);
         fields.truncate(self.rng.usize(1..=3).min(depth.into()));
         let entry = |field: FieldDescriptor| {
