@@ -1,4 +1,4 @@
-//! Values that the schema allows and Envoy does not. The gate `verdicts` confirms them with a real Envoy.
+//! Values that the schema allows and Envoy does not. The `verdicts` gate confirms them with a real Envoy.
 
 use portolan_consistency::schema::{RegexLimit, Validator};
 use portolan_consistency::{Checks, FindingKind, Policy, Severity};

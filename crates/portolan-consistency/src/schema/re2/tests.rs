@@ -13,7 +13,7 @@ fn size_of(pattern: &str) -> Option<usize> {
     )
 }
 
-/// The sizes are those that RE2 reports. The gate `verdicts` compares generated patterns.
+/// The sizes are those that RE2 reports. The `verdicts` gate compares generated patterns.
 #[test]
 fn sizes_are_those_of_re2() {
     for (pattern, expected) in [
