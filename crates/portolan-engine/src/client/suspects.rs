@@ -34,8 +34,18 @@ struct Suspect {
     alone: bool,
     /// Whether it changed since it was sent.
     changed: bool,
-    /// Whether it only waits for the search of others, and was in no NACKed response.
-    is_bystander: bool,
+    evidence: Evidence,
+}
+
+/// What the client's answers show about a suspect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Evidence {
+    /// The newest response with it was NACKed.
+    Nacked,
+    /// It was queued again before the client had answered its newest response, which may have a correction.
+    Unanswered,
+    /// It only waits for the search of others, and was in no NACKed response.
+    Bystander,
 }
 
 impl Suspect {
@@ -44,7 +54,7 @@ impl Suspect {
         place: Place::Nacked,
         alone: true,
         changed: false,
-        is_bystander: false,
+        evidence: Evidence::Nacked,
     };
 }
 
@@ -97,7 +107,7 @@ impl Suspects {
     pub(crate) fn isolate(&mut self, rest: &ResponseNames, all: usize, text: &NackText<'_>) {
         for name in rest.names() {
             if let Some(suspect) = self.suspects.get_mut(name) {
-                suspect.is_bystander = false;
+                suspect.evidence = Evidence::Nacked;
             }
         }
         if !text.is_from_reader() {
@@ -159,7 +169,7 @@ impl Suspects {
                 place: Place::Queued,
                 alone: false,
                 changed,
-                is_bystander: false,
+                evidence: Evidence::Nacked,
             });
             suspect.place = Place::Queued;
             suspect.changed |= changed;
@@ -173,27 +183,34 @@ impl Suspects {
         self.queue(names, changed);
         for name in bystanders {
             if let Some(suspect) = self.suspects.get_mut(&name) {
-                suspect.is_bystander = true;
+                suspect.evidence = Evidence::Bystander;
             }
         }
     }
 
-    /// Whether the queued version of a resource has been in no NACKed response.
+    /// The next version of a suspect differs from the one that was sent.
+    pub(crate) fn note_change(&mut self, name: &Name) {
+        if let Some(suspect) = self.suspects.get_mut(name) {
+            suspect.changed = true;
+        }
+    }
+
+    /// Whether the queued version of a resource is not known to have been in a NACKed response.
     pub(crate) fn is_unsent(&self, name: &Name) -> bool {
         let suspect = self.suspects.get(name);
-        suspect.is_some_and(|suspect| suspect.changed || suspect.is_bystander)
+        suspect.is_some_and(|suspect| suspect.changed || suspect.evidence != Evidence::Nacked)
     }
 
     /// Whether no version of a queued resource has been in a NACKed response.
     pub(crate) fn is_bystander(&self, name: &Name) -> bool {
         let suspect = self.suspects.get(name);
-        suspect.is_some_and(|suspect| suspect.is_bystander)
+        suspect.is_some_and(|suspect| suspect.evidence == Evidence::Bystander)
     }
 
     /// Whether the search has yet to decide on a NACKed resource. Even its last one can be valid, if the invalid one was removed.
     pub(crate) fn has_undecided(&self) -> bool {
         let mut suspects = self.suspects.values();
-        suspects.any(|suspect| suspect.place != Place::Nacked && !suspect.is_bystander)
+        suspects.any(|suspect| suspect.place != Place::Nacked && suspect.evidence != Evidence::Bystander)
     }
 
     /// The client ACKed the responses of which `is_acked` holds.
@@ -225,6 +242,12 @@ impl Suspects {
     pub(crate) fn queue_again(&mut self, names: Vec<Name>, changed: bool) {
         let mut together = Vec::new();
         for name in names {
+            if let Some(suspect) = self.suspects.get_mut(&name)
+                && matches!(suspect.place, Place::Sent(_))
+                && suspect.evidence == Evidence::Nacked
+            {
+                suspect.evidence = Evidence::Unanswered;
+            }
             match self.suspects.get_mut(&name) {
                 Some(suspect) if suspect.place == Place::Queued => suspect.changed |= changed,
                 Some(suspect) if suspect.alone => self.queue(vec![name], changed),

@@ -122,11 +122,21 @@ impl TypeState {
         Some((Vec::new(), self.last_acked_alone(set)))
     }
 
-    /// Resources that changed and were not sent, because changes of the type are paced.
+    /// The resources of which the client has another version, or none.
     fn undelivered(&self, payload: &Payload) -> Vec<Resource> {
         let resources = payload.resources.iter();
         let changed = resources.filter(|r| !self.delivered.holds(r, &self.subscription));
         changed.cloned().collect()
+    }
+
+    /// A reply can have the correction of a suspect too. It counts as delivered from now on, although it is sent later.
+    pub(super) fn note_changed_suspects(&mut self, payload: &Payload) {
+        if self.nacked.suspects.is_empty() {
+            return;
+        }
+        for resource in self.undelivered(payload) {
+            self.nacked.suspects.note_change(resource.name());
+        }
     }
 
     /// The resources that the client ACKed, in a response of their own.

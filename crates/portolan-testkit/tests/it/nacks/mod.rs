@@ -1,5 +1,6 @@
 //! ACKs and NACKs: which response they answer, and what the server sends after them.
 
+mod blame;
 mod confirmations;
 mod false_acks;
 mod invalid_resources;
