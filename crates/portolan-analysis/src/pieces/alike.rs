@@ -6,12 +6,12 @@
 //! listener count.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, Resource};
 
-use super::effects::Effects;
 use super::paths::{Depth, Stop, is_backend};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::references::schema::{
@@ -33,6 +33,19 @@ struct Affected {
     below: [Vec<Reference>; 2],
     above: [Vec<Reference>; 2],
     is_anywhere: bool,
+}
+
+/// For each cluster and assignment, the changed resources that affect it.
+#[derive(Debug, Default)]
+pub(super) struct Effects {
+    /// Groups of changed resources with a common effect. The maps have positions in this list.
+    causes: Vec<Vec<Piece>>,
+    /// The backend is below a changed piece.
+    below: BTreeMap<Piece, Vec<usize>>,
+    /// A filter above a changed piece calls the backend.
+    above: BTreeMap<Piece, Vec<usize>>,
+    /// The changed resources that affect a route which chooses its cluster at run time.
+    anywhere: BTreeSet<Piece>,
 }
 
 impl Pieces<'_> {
@@ -76,13 +89,13 @@ impl Pieces<'_> {
     }
 
     /// The clusters and assignments to which changed pieces lead. Unchanged filters above these pieces do not count.
-    pub fn backends_below_changes(&self) -> impl Iterator<Item = &Piece> {
-        self.effects().below.keys()
+    #[must_use]
+    pub fn backends_below_changes(&self) -> Vec<Piece> {
+        self.effects().below.keys().cloned().collect()
     }
 
-    fn effects(&self) -> &Effects {
-        self.effects
-            .get_or_init(|| self.stored_effects(|| self.find_effects()))
+    fn effects(&self) -> Arc<Effects> {
+        self.answers().effects.get(&(), || self.find_effects())
     }
 
     fn find_effects(&self) -> Effects {

@@ -50,7 +50,7 @@
 //! | `paths.rs` | follows references, upwards and downwards |
 //! | `claims.rs` | selects a virtual host or filter chain as Envoy does |
 //! | `chain_match.rs` | turns the match of a filter chain into claims, also for the checks |
-//! | `effects.rs` | stores the results of `alike.rs`, `moving_hosts.rs` and `reuse.rs` for all streams |
+//! | `answers.rs` | stores the results of `alike.rs`, `moving_hosts.rs`, `reuse.rs` and `units.rs` for all streams |
 //! | `exchanges.rs` | finds the members that take requests from each other |
 //! | `sockets.rs` | finds the listeners that take connections from each other |
 //! | `unstored.rs` | reads references without storing them |
@@ -67,11 +67,11 @@
 //! `Piece::members` ignores the rules, and `portolan-steering` and `portolan-translator` call it too.
 
 mod alike;
+mod answers;
 mod chain_match;
 mod changed_hosts;
 mod claims;
 mod divided;
-mod effects;
 mod exchanges;
 mod exposure;
 mod host_change;
@@ -132,8 +132,8 @@ pub struct Pieces<'a> {
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
     sockets: OnceCell<sockets::Sockets>,
     changed_references: units::ChangedReferences,
-    effects: OnceCell<Arc<effects::Effects>>,
-    /// The same reader as `references`, if the effects are shared.
+    answers: OnceCell<Arc<answers::Answers>>,
+    /// The same reader as `references`, if the answers are shared.
     shared_reader: Option<Arc<dyn References>>,
     index: OnceCell<unstored::Index<'a>>,
 }
@@ -150,14 +150,13 @@ impl<'a> Pieces<'a> {
             divided: RefCell::default(),
             sockets: OnceCell::new(),
             changed_references: units::ChangedReferences::default(),
-            effects: OnceCell::new(),
+            answers: OnceCell::new(),
             shared_reader: None,
             index: OnceCell::new(),
         }
     }
 
-    /// Like [`new`](Self::new), for a stream. Callers with the same sets and the same reader share the comparison behind
-    /// [`differences_for`](Self::differences_for).
+    /// Like [`new`](Self::new), for a stream. Callers with the same sets and the same reader share their answers.
     #[must_use]
     pub fn shared(
         old: &'a Snapshot,

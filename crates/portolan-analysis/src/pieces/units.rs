@@ -5,6 +5,7 @@
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{NewReference, Reference, TypeUrl};
@@ -19,20 +20,22 @@ impl Pieces<'_> {
     ///
     /// Clusters and their endpoints only connect an internal listener with its callers, and are not in the result. Resources of a
     /// type that `collides` are also connected if they exchange addresses, or if the reader does not know their addresses.
-    pub fn units(&self, changed: &[Piece], collides: impl Fn(&TypeUrl) -> bool) -> Vec<Vec<Piece>> {
-        let mut sets = Partition::default();
-        self.join_by_references(changed, &mut sets);
-        if changed.len() < 2 {
-            // A single resource exchanges addresses with no other.
-            return sets.into_sets();
-        }
-        let types: BTreeSet<_> = changed.iter().map(|piece| &piece.type_url).collect();
-        for url in types {
-            if collides(url) && !is_backend(url) {
+    pub fn units(
+        &self,
+        changed: &[Piece],
+        collides: impl Fn(&TypeUrl) -> bool,
+    ) -> Arc<Vec<Vec<Piece>>> {
+        let mut colliding = BTreeSet::from_iter(changed.iter().map(|piece| piece.type_url.clone()));
+        colliding.retain(|url| collides(url) && !is_backend(url));
+        let question = (changed.to_vec(), colliding);
+        self.answers().units.get(&question, || {
+            let mut sets = Partition::default();
+            self.join_by_references(changed, &mut sets);
+            for url in &question.1 {
                 self.join_by_addresses(url, changed, &mut sets);
             }
-        }
-        sets.into_sets()
+            sets.into_sets()
+        })
     }
 
     /// Joins each changed resource with all resources above it.
@@ -77,18 +80,21 @@ impl Pieces<'_> {
         }
     }
 
-    /// The resources whose old versions depend on one of these, directly or not. An [idle](is_idle) reference is no dependency.
-    pub fn old_users(&self, used: impl IntoIterator<Item = Piece>) -> BTreeSet<Piece> {
-        let mut users = BTreeSet::new();
-        let mut unvisited = Vec::from_iter(used);
-        while let Some(piece) = unvisited.pop() {
-            for parent in self.old_parents(&piece) {
-                if users.insert(parent.clone()) {
-                    unvisited.push(parent);
+    /// The resources whose old versions depend on this one, directly or not. An [idle](is_idle) reference is no dependency.
+    #[must_use]
+    pub fn old_users(&self, used: &Piece) -> Arc<BTreeSet<Piece>> {
+        self.answers().old_users.get(used, || {
+            let mut users = BTreeSet::new();
+            let mut unvisited = vec![used.clone()];
+            while let Some(piece) = unvisited.pop() {
+                for parent in self.old_parents(&piece) {
+                    if users.insert(parent.clone()) {
+                        unvisited.push(parent);
+                    }
                 }
             }
-        }
-        users
+            users
+        })
     }
 
     /// The resources that refer to one in either version.

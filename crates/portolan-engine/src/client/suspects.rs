@@ -210,7 +210,9 @@ impl Suspects {
     /// Whether the search has yet to decide on a NACKed resource. Even its last one can be valid, if the invalid one was removed.
     pub(crate) fn has_undecided(&self) -> bool {
         let mut suspects = self.suspects.values();
-        suspects.any(|suspect| suspect.place != Place::Nacked && suspect.evidence != Evidence::Bystander)
+        suspects.any(|suspect| {
+            suspect.place != Place::Nacked && suspect.evidence != Evidence::Bystander
+        })
     }
 
     /// The client ACKed the responses of which `is_acked` holds.

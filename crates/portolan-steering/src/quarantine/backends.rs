@@ -41,13 +41,13 @@ impl Withholding<'_> {
         let reverse = Pieces::new(self.target, self.result, references);
         // One route configuration can use all backends, so its versions are compared only once.
         let mut stranded_by_user = HashMap::new();
-        for backend in withheld.backends_below_changes() {
+        for backend in &withheld.backends_below_changes() {
             let is_deleted = self.is_deleted(backend, model, references);
             let is_empty = backend.type_url == ENDPOINT && is_empty_in(model, &backend.name);
             if !is_deleted && !is_empty {
                 continue;
             }
-            let mut users = withheld.old_users([backend.clone()]);
+            let mut users = BTreeSet::clone(&withheld.old_users(backend));
             // A client keeps the old version of a NACKed resource with a plain server too.
             users.retain(|user| user.type_url != *self.nacked);
             if is_deleted {
@@ -61,7 +61,7 @@ impl Withholding<'_> {
                 });
             } else if is_empty_in(self.fallback, &backend.name) {
                 // A service that is scaled to zero in both versions is no reason, unless the change moves away from it.
-                let new_users = reverse.old_users([backend.clone()]);
+                let new_users = reverse.old_users(backend);
                 users.retain(|user| !new_users.contains(user));
             }
             if !users.is_empty() && !users.is_disjoint(&withheld.differences_for(backend)) {

@@ -1,5 +1,9 @@
 //! Pairs of examples that differ in one condition of a rule.
 
+use std::sync::Arc;
+
+use portolan_core::References;
+
 use super::*;
 
 /// A TCP filter chain with a name and matchers.
@@ -195,7 +199,7 @@ fn only_the_old_weight_decides_whether_a_route_was_a_user_of_a_cluster() {
         for new_weight in weights {
             let [old, new] = [old_weight, new_weight].map(with_weight);
             let users = Pieces::new(&old, &new, &EnvoyReferences)
-                .old_users([Piece::whole(&CLUSTER, "next")]);
+                .old_users(&Piece::whole(&CLUSTER, "next"));
             assert_eq!(
                 !users.is_empty(),
                 old_weight == Some(5),
@@ -203,4 +207,26 @@ fn only_the_old_weight_decides_whether_a_route_was_a_user_of_a_cluster() {
             );
         }
     }
+}
+
+#[test]
+fn streams_share_the_answers_about_one_change() {
+    let with_cluster = |name: &str| {
+        let text = format!(r#"virtual_hosts {{ routes {{ route {{ cluster: "{name}" }} }} }}"#);
+        snapshot(&[(ROUTE, "r".to_owned(), text)])
+    };
+    let [old, new] = ["blue", "green"].map(with_cluster);
+    let reader: Arc<dyn References> = Arc::new(EnvoyReferences);
+    let [first, second] = [(); 2].map(|()| Pieces::shared(&old, &new, &reader));
+    let [blue, green] = ["blue", "green"].map(|name| Piece::whole(&CLUSTER, name));
+    let changed = [Piece::whole(&ROUTE, "r")];
+
+    assert!(Arc::ptr_eq(
+        &first.old_users(&blue),
+        &second.old_users(&blue)
+    ));
+    assert!(second.old_users(&blue).contains(&changed[0]));
+    assert!(second.old_users(&green).is_empty());
+    let units = [&first, &second].map(|pieces| pieces.units(&changed, |_| true));
+    assert!(Arc::ptr_eq(&units[0], &units[1]));
 }

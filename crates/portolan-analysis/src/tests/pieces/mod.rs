@@ -276,7 +276,7 @@ fn an_internal_listener_waits_with_its_callers() {
     let (old, new) = (snapshot(&old), snapshot(&new));
     let units =
         Pieces::new(&old, &new, &EnvoyReferences).units(&[front.clone(), inner.clone()], |_| true);
-    assert_eq!(units, [[front, inner, host("").resource()]]);
+    assert_eq!(*units, [[front, inner, host("").resource()]]);
 }
 
 #[test]
@@ -320,7 +320,7 @@ fn an_internal_listener_waits_with_the_callers_of_its_locality_endpoint() {
         let (old, new) = (snapshot(&old), snapshot(&new));
         let pieces = Pieces::new(&old, &new, &EnvoyReferences);
         let units = pieces.units(&[front.clone(), inner.clone()], |_| true);
-        assert_eq!(units, [[front, inner, host("").resource()]]);
+        assert_eq!(*units, [[front, inner, host("").resource()]]);
         assert!(
             pieces
                 .units(&[Piece::whole(&member.0, member.1.as_str())], |_| true)

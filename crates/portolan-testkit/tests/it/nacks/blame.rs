@@ -13,8 +13,8 @@ use portolan_core::{
     Blame, Name, Node, Publication, Resource, Snapshot, TurnEnd, TypeUrl, Version, View,
 };
 use portolan_engine::{
-    ClientFeatures, DeltaRequest, ErrorDetail, Request, Response, Scope, Session, SessionConfig, SotwRequest,
-    Variant,
+    ClientFeatures, DeltaRequest, ErrorDetail, Request, Response, Scope, Session, SessionConfig,
+    SotwRequest, Variant,
 };
 use portolan_testkit::fixture::{self, FixtureReferences};
 use proptest::collection::vec;
@@ -106,7 +106,8 @@ struct World {
 
 impl World {
     fn new(variant: Variant) -> Self {
-        let config = SessionConfig::default().with_references(Arc::new(FixtureReferences::default()));
+        let config =
+            SessionConfig::default().with_references(Arc::new(FixtureReferences::default()));
         let mut session = Session::new(variant, Scope::Aggregated, Arc::new(config));
         let envoy = Node::new("n").with_user_agent("envoy", "1.40.0");
         session.set_features(ClientFeatures::of(&envoy));
@@ -162,7 +163,8 @@ impl World {
             let mut routes = fixture::route(name.as_str(), [&backend]).revision(site.revision);
             if site.is_invalid {
                 routes = routes.bad();
-                self.invalid.insert(routes.clone().build().version().clone());
+                self.invalid
+                    .insert(routes.clone().build().version().clone());
             }
             // After a change of its source, the server re-sends the route configuration as a reply.
             let listener = fixture::listener(name.as_str(), &name).route_source(site.revision);
@@ -202,7 +204,8 @@ impl World {
             }
             let names = response.resources.iter().map(Resource::name);
             self.listeners.extend(names.cloned());
-            self.listeners.retain(|name| !response.removed.contains(name));
+            self.listeners
+                .retain(|name| !response.removed.contains(name));
             self.subscribe(&self.subscribed_routes | &self.listeners);
         }
         // Envoy ignores the route configurations from which it has unsubscribed.
