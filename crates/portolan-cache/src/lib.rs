@@ -54,9 +54,9 @@
 //!
 //! # Limits of this crate
 //!
-//! The caches only forward ACKs and NACKs. The protocol engine processes nonces, and decides which resources a client
-//! receives. The caches neither store data on disk nor delay or check snapshots. The crate has no threads, clocks
-//! or async runtime.
+//! The caches forward ACKs and NACKs, and remember only whether a sleeping stream had settled. The protocol engine
+//! processes nonces, and decides which resources a client receives. The caches neither store data on disk nor delay or
+//! check snapshots. The crate has no threads, clocks or async runtime.
 
 mod contain;
 mod head;

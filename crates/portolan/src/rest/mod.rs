@@ -3,7 +3,7 @@
 //! Envoy uses it if the `api_type` of a `ConfigSource` is `REST`, for example behind a network that passes only plain HTTP. It
 //! then requests each type again and again: every `refresh_delay`, it sends a discovery request as JSON, and receives a
 //! discovery response, or the status 304 if nothing has changed. An assignment with `endpoint_stale_after` is sent in each
-//! response, which renews it. So keep `refresh_delay` below half of that time. The server holds a poll without changes
+//! response, which renews it. Keep `refresh_delay` below a quarter of that time. The server holds a poll without changes
 //! for 0.8 s, so raise `request_timeout` from its default of 1 s, or a busy server loses renewals.
 //!
 //! Use gRPC where you can. With REST, updates arrive late, the server cannot order them, and Envoy sends no NACKs. If an
