@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_analysis::pieces::Pieces;
 use portolan_analysis::validated_clusters;
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, SECRET};
 use portolan_core::{Lookup, Name, Snapshot, TypeUrl};
 
 use crate::finding::FindingKey;
@@ -31,7 +31,7 @@ pub(crate) fn denials(
         let Some(target) = finding.target() else {
             continue;
         };
-        if checks.fallback_types.contains(target) {
+        if checks.fallback_types.contains(target) || is_omitted(published, finding) {
             continue;
         }
         let name = Name::from(finding.value());
@@ -106,13 +106,22 @@ fn denying(finding: &Finding) -> Finding {
     }
 }
 
-/// Whether the published snapshot refers to this resource and lacks it too.
+/// Whether the published snapshot refers to this resource and lacks it too. A snapshot from a store omits its secrets, so it may
+/// have lacked any of them.
 fn is_known_gap(published: &Snapshot, type_url: &TypeUrl, name: &Name, checks: &Checks) -> bool {
-    if !is_absent(published, type_url, name) {
+    let is_unknown =
+        *type_url == SECRET && matches!(published.lookup(type_url, name), Lookup::Pending);
+    if !is_unknown && !is_absent(published, type_url, name) {
         return false;
     }
     let mut referrers = published.referrers(&*checks.references, type_url, name);
     referrers.next().is_some()
+}
+
+/// Whether a store has omitted the resource with this finding, because of an inline secret. Its earlier gaps are then unknown.
+fn is_omitted(published: &Snapshot, finding: &Finding) -> bool {
+    let set = published.set(finding.type_url());
+    set.is_some_and(|set| set.is_pending(finding.name()))
 }
 
 fn is_absent(snapshot: &Snapshot, type_url: &TypeUrl, name: &Name) -> bool {

@@ -307,3 +307,51 @@ async fn only_all_checks_deny_a_large_regex_and_a_first_missing_resource() {
         assert!(strict.publish(model).await.is_err());
     }
 }
+
+/// The store omits all secrets, and each resource with an inline one.
+#[cfg(feature = "store")]
+#[test]
+fn a_restart_with_a_store_does_not_deny_an_earlier_gap() {
+    use portolan::steering::{DiskStore, Steering};
+    use portolan::types::envoy::config::core::v3::DataSource;
+    use portolan::types::envoy::config::core::v3::data_source::Specifier;
+    use portolan::types::envoy::extensions::transport_sockets::tls::v3::TlsSessionTicketKeys;
+    use portolan::types::envoy::extensions::transport_sockets::tls::v3::downstream_tls_context::SessionTicketKeysType;
+
+    let model = |secret: &str, has_inline_key: bool| {
+        let mut tls = build::downstream_tls(secret);
+        if has_inline_key {
+            let key = Specifier::InlineString("k".repeat(80));
+            let key = DataSource {
+                specifier: Some(key),
+                ..DataSource::default()
+            };
+            let keys = TlsSessionTicketKeys { keys: vec![key] };
+            tls.session_ticket_keys_type = Some(SessionTicketKeysType::SessionTicketKeys(keys));
+        }
+        let chain = build::http_filter_chain(&build::http_connection_manager("routes"));
+        let listener = build::listener("https", ADDRESS, [chain.with_tls(&tls)]);
+        let routes = build::route_configuration("routes", [host("shop", &["web"])]);
+        vec![listener.to_resource(), routes.to_resource(), cluster("web")]
+    };
+    for has_inline_key in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        for _start in 0..2 {
+            let store = DiskStore::open(directory.path().join("state.db")).unwrap();
+            let store = store.with_write_wait(Duration::from_secs(60));
+            // Dropping the runtime finishes all writes.
+            tokio::runtime::Runtime::new().unwrap().block_on(async {
+                let steering = Steering::builder().with_disk(store);
+                let plane = registered(builder().with_steering(steering));
+                plane
+                    .publish(model("unissued", has_inline_key))
+                    .await
+                    .unwrap();
+                plane
+                    .publish(model("typo", has_inline_key))
+                    .await
+                    .unwrap_err();
+            });
+        }
+    }
+}
