@@ -16,6 +16,7 @@
 
 mod access;
 mod alone;
+mod alternatives;
 mod clusters;
 mod domains;
 mod fault;

@@ -7,6 +7,7 @@ use portolan_core::internal::text::cut_chars;
 use portolan_resources::reflect::convert_typed_structs;
 
 use super::access::{self, Effect};
+use super::alternatives::Alternatives;
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
 use super::fields::{
@@ -65,6 +66,8 @@ struct Reader<'a> {
     is_grpc_server: bool,
     /// That of the RBAC condition around the current message.
     effect: Effect,
+    /// Those of the message directly above the current one.
+    alternatives: Option<Alternatives<'a>>,
     /// Whether the last JWT filter requires a token for the paths that its other rules miss.
     has_default_token: bool,
 }
@@ -91,7 +94,9 @@ impl<'a> Reader<'a> {
         for (field, fault) in route_settings::faults(plan.name, body, location) {
             self.add(location, &field, Condition::NeverInEnvoy(fault));
         }
+        let alternatives = Alternatives::of(plan.name, body, location);
         for_each_nested(plan, body, location, |plan, body, location| {
+            self.alternatives = alternatives;
             self.message(plan, body, location);
         });
         self.manager = outer_manager;
@@ -245,7 +250,10 @@ impl<'a> Reader<'a> {
             self.effect = self.effect.negated();
         }
         if let Some(unmet) = unmet_in_rbac(rule, path, header) {
-            let refuses = self.effect == Effect::Refuses;
+            let is_redundant = self
+                .alternatives
+                .is_some_and(|alternatives| alternatives.cover(rule, path, location));
+            let refuses = self.effect == Effect::Refuses && !is_redundant;
             self.add_unmet(&unmet, Owner::Rbac { refuses }, location);
         }
     }

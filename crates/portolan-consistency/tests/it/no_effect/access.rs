@@ -262,7 +262,27 @@ fn a_network_access_rule_is_an_error_only_on_quic() {
 fn an_unmatched_rbac_condition_is_an_error_if_it_would_refuse() {
     let path = |prefix: &str| format!("url_path {{ path {{ prefix: {prefix:?} }} }}");
     let negated = format!("not_rule {{ {} }}", path("admin"));
+    let exact = r#"url_path { path { exact: "/admin" } }"#;
+    let beside = |first: &str, second| format!("{first} }} permissions {{ {}", path(second));
+    let set = |kind| {
+        format!(
+            "{kind} {{ rules {{ {exact} }} rules {{ {} }} }}",
+            path("/admin?")
+        )
+    };
     for (field, action, permission, expected) in [
+        ("rules", "DENY", beside(exact, "/admin?"), ADVISORY),
+        ("rules", "DENY", beside(&path("/a%20b"), "/a b"), ADVISORY),
+        (
+            "rules",
+            "DENY",
+            beside(&path("/admin"), "/admin/*"),
+            ADVISORY,
+        ),
+        ("rules", "DENY", set("or_rules"), ADVISORY),
+        ("rules", "DENY", set("and_rules"), ERROR),
+        ("rules", "DENY", beside(exact, "/admin/*"), ERROR),
+        ("rules", "DENY", beside(&path("/admin/"), "/admin?"), ERROR),
         ("rules", "DENY", path("admin"), ERROR),
         ("rules", "DENY", path("/admin/*"), ERROR),
         ("rules", "ALLOW", negated.clone(), ERROR),
