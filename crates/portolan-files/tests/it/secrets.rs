@@ -27,6 +27,7 @@ const SECRET_NAMES: &[&str] = &[
     "json_key",
     "private_key",
     "secret_access_key",
+    "session_signing_key",
     "session_token",
 ];
 

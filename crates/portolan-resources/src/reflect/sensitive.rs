@@ -16,6 +16,7 @@ const UNMARKED: &[&str] = &[
     "envoy.extensions.filters.http.api_key_auth.v3.Credential.key",
     "envoy.extensions.filters.http.aws_lambda.v3.Credentials.secret_access_key",
     "envoy.extensions.filters.http.aws_lambda.v3.Credentials.session_token",
+    "envoy.extensions.filters.http.mcp_router.v3.McpRouter.session_signing_key",
     "envoy.extensions.grpc_service.call_credentials.access_token.v3.AccessTokenCredentials.token",
     "envoy.extensions.grpc_service.call_credentials.google_iam.v3.GoogleIamCredentials.authorization_token",
     "envoy.extensions.grpc_service.call_credentials.google_refresh_token.v3.GoogleRefreshTokenCredentials.token",

@@ -18,6 +18,7 @@ mod health_checks;
 mod jwt;
 mod listeners;
 mod matches;
+mod mcp;
 mod passwords;
 mod patterns;
 mod per_route;
@@ -196,6 +197,8 @@ const CHECKS: &[(&str, Check)] = &[
     (health_checks::GRPC, health_checks::grpc),
     (health_checks::HTTP, health_checks::http),
     (health_checks::PAYLOAD, health_checks::payload),
+    (mcp::FILTER, mcp::body_limit),
+    (mcp::OVERRIDE, mcp::body_limit),
     (passwords::FILTER, passwords::users),
     (passwords::OVERRIDE, passwords::users),
     (upstreams::CIRCUIT_BREAKERS, upstreams::circuit_breakers),

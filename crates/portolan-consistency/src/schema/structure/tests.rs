@@ -24,6 +24,7 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
     ];
     let declared = [
         health_checks::FIELDS,
+        mcp::FIELDS,
         passwords::FIELDS,
         udp::SOCKET_FIELDS,
         upstreams::FIELDS,
