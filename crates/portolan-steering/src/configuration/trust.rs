@@ -9,7 +9,7 @@ use portolan_analysis::pieces::{HeldTrust, Piece, ReadMode, is_validation_contex
 use portolan_core::well_known::SECRET;
 use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
 
-use super::{Config, set_of};
+use super::{Config, ConfigId, digest, set_of};
 use crate::settings::Settings;
 
 /// The type of the copies. A store omits the type of secrets, and an `xdstp` name must fit the name of the message.
@@ -57,6 +57,19 @@ pub(crate) fn contexts_of(model: &Config, previous: Option<&Config>) -> Resource
         return known;
     }
     contexts
+}
+
+/// Identifies the validation contexts of a configuration in a record. `None` if it has none.
+pub(crate) fn fingerprint(id: ConfigId, contexts: &ResourceSet) -> Option<(ConfigId, u64)> {
+    if contexts.is_empty() {
+        return None;
+    }
+    let mut all = Vec::from_iter(contexts.iter());
+    all.sort_unstable_by_key(|context| context.name());
+    let versions = all
+        .into_iter()
+        .flat_map(|context| [context.name().as_str(), context.version().as_str()]);
+    Some((id, digest(versions)))
 }
 
 /// Narrows the validation contexts in `composed`, which combines the configuration `held` with the secrets of `model`.

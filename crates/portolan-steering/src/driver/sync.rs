@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::state::Driver;
 use crate::archive::{Archive, Secrets};
-use crate::configuration::{Config, set_of};
+use crate::configuration::{Config, ConfigId, set_of, trust};
 use crate::decisions::{DecisionChange, Decisions};
 use crate::driver::stores::RETRY;
 use crate::registry::key;
@@ -34,6 +34,8 @@ struct GroupKey<'a> {
     copies: Vec<Config>,
     /// The secrets that the store may have of these configurations.
     secrets: Secrets,
+    /// The model, if its validation contexts have changed.
+    rotated: Option<(ConfigId, ResourceSet)>,
     is_lost: bool,
     /// Whether the group stays without a record.
     is_local: bool,
@@ -113,6 +115,7 @@ impl Driver {
             found: Default::default(),
             copies: Vec::new(),
             secrets: Secrets::Omit,
+            rotated: None,
             is_lost: false,
             is_local: false,
         };
@@ -170,6 +173,15 @@ impl Driver {
     }
 }
 
+impl GroupKey<'_> {
+    /// Whether the parts with these fingerprints have outdated validation contexts for the model.
+    fn is_rotation_missing_in(&self, fingerprints: &BTreeSet<(ConfigId, u64)>) -> bool {
+        let rotated = self.rotated.as_ref();
+        let newest = rotated.and_then(|(id, contexts)| trust::fingerprint(*id, contexts));
+        newest.is_some_and(|newest| !fingerprints.contains(&newest))
+    }
+}
+
 impl StoredKey for GroupKey<'_> {
     type State = Decisions;
 
@@ -217,6 +229,7 @@ impl StoredKey for GroupKey<'_> {
             // A lost configuration is no reason for a write. A replica of version 0.1.4 would upload it again, without an end.
             usable_configs.retain(|id| !needed.contains(id) || group.archive.config(*id).is_some());
             self.copies = copies_for(&proposal.state, &group.archive);
+            self.rotated = group.rotated_trust().map(|(id, set)| (id, set.clone()));
             if !group.streams.is_empty() || record.last_used.is_none() {
                 record.last_used = Some(clock.time());
             }
@@ -229,12 +242,19 @@ impl StoredKey for GroupKey<'_> {
         let is_news = is_damaged
             || proposal.state != record.decisions
             || !ids.eq(&usable_configs)
-            || has_unneeded_secrets;
+            || has_unneeded_secrets
+            || self.is_rotation_missing_in(record.trust());
         self.found = (name, revision, record);
         Ok((proposal, is_news && !self.is_local))
     }
 
     async fn swap(&mut self, decisions: &Decisions) -> Result<bool, StoreError> {
+        let has_right_trust = !self.is_rotation_missing_in(self.found.2.trust());
+        if let Some(upload) = &*self.upload
+            && self.is_rotation_missing_in(&upload.trust)
+        {
+            *self.upload = None;
+        }
         let (records, (name, revision, record)) = (&self.driver.stores.records, &mut self.found);
         let ids: BTreeSet<_> = self.copies.iter().map(|config| config.id).collect();
         // Without SDS resources, the parts are the same during a rollout and after it, and need no second upload.
@@ -246,7 +266,7 @@ impl StoredKey for GroupKey<'_> {
         // A replica that has downloaded the configurations can have fewer secrets than the record.
         let has_right_secrets = (secrets..=self.secrets).contains(&records.secrets_in(record));
         let is_encoded = |upload: &Upload| upload.configs == ids && upload.secrets == secrets;
-        if ids == *record.configs() && (has_right_secrets || ids.is_empty()) {
+        if ids == *record.configs() && ((has_right_secrets && has_right_trust) || ids.is_empty()) {
             *self.upload = None;
         } else if !self.upload.as_ref().is_some_and(is_encoded) {
             let copies = std::mem::take(&mut self.copies);
@@ -265,8 +285,12 @@ impl StoredKey for GroupKey<'_> {
         self.driver.warn(self.is_lost.then(|| warning.to_owned()));
         self.driver.log_events(&proposal.events);
         let written = self.found.2.written;
-        self.driver
-            .change(|group| group.accepted(proposal, self.is_local, written));
+        self.driver.change(|group| {
+            if let Some((_, contexts)) = self.rotated.take() {
+                group.shared_trust = Some(contexts);
+            }
+            group.accepted(proposal, self.is_local, written);
+        });
     }
 }
 

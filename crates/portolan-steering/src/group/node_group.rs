@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::{Generation, Resource};
+use portolan_core::{Generation, Resource, ResourceSet};
 
 use super::deletions::Deletions;
 use super::fleet::following::{self, Follower};
@@ -51,6 +51,8 @@ pub(crate) struct Group {
     /// The target of the rollout in the last write.
     pub(super) written_rollout: Option<ConfigId>,
     pub(crate) disk_error: Notice,
+    /// The validation contexts of the model at its last exchange with a shared store.
+    pub(crate) shared_trust: Option<ResourceSet>,
 
     pub(super) waking: Waking,
     /// The last generation of the cache.
@@ -85,6 +87,7 @@ impl Group {
             postponement: Postponement::default(),
             written_rollout: None,
             disk_error: None,
+            shared_trust: None,
             waking: Waking::default(),
             generation: Generation::default(),
             state,

@@ -5,13 +5,14 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_cache::SnapshotCache;
-use portolan_core::internal::ReportedVersions;
 use portolan_core::node_hash::Constant;
 use portolan_core::well_known::{LISTENER, SECRET};
-use portolan_core::{Node, Peer, Snapshot, SnapshotWriter, Source, View};
+use portolan_core::{Node, Peer, ReportedVersions, Snapshot, SnapshotWriter, Source, View};
 use portolan_resources::build::all_setters::*;
 use portolan_resources::{AddTyped, build};
-use portolan_steering::{ConfigId, MemoryStore, Steering, SteeringBuilder, SteeringError, Until};
+use portolan_steering::{
+    ConfigId, DecisionStore, MemoryStore, Steering, SteeringBuilder, SteeringError, Until,
+};
 use tempfile::tempdir;
 
 use crate::bed::{GROUP, Replica};
@@ -201,4 +202,40 @@ async fn a_replica_that_never_had_the_old_bundle_withholds_the_new_authority() {
     let second = shared();
     second.publish(&newest);
     assert_eq!(trusted(&second).await, ["staff"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_knows_a_rotation_that_changed_nothing_else() {
+    let store = MemoryStore::default();
+    let shared = || start(Steering::builder().with_decisions(store.clone()));
+    let first = shared();
+    let open = first.publish(&model(Routes::Open, &["former"]));
+    for authorities in [&["former", "staff"][..], &["staff"]] {
+        settle().await;
+        first.publish(&model(Routes::Open, authorities));
+    }
+    settle().await;
+    drop(first);
+
+    let second = shared();
+    second.publish(&model(Routes::Restricted, &["staff", "partner"]));
+    settle().await;
+    roll_back(&second, open).await.unwrap();
+    assert_eq!(trusted(&second).await, ["staff"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_with_different_bundles_stop_writing() {
+    let store = MemoryStore::default();
+    let replicas = ["former", "staff"].map(|authority| {
+        let replica = start(Steering::builder().with_decisions(store.clone()));
+        replica.publish(&model(Routes::Open, &[authority]));
+        replica
+    });
+    settle().await;
+    let (before, records) = store.list("decisions/").await.unwrap();
+    assert_eq!(records.len(), 1);
+    settle().await;
+    assert_eq!(store.list("decisions/").await.unwrap().0, before);
+    drop(replicas);
 }
