@@ -29,6 +29,8 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let calls: &[Call] = &[
         ("interop", &[]),
         ("verdicts", &["--only", "built: "]),
+        ("verdicts", &["--only", "bootstrap: "]),
+        ("verdicts", &["--only", "no API key"]),
         ("files", &[]),
         ("edge_gateway", &[]),
         ("mesh", &[]),
@@ -50,6 +52,8 @@ pub(crate) fn old(workspace: &Workspace) -> Result<String> {
     let calls: &[Call] = &[
         ("interop", &[]),
         ("verdicts", &["--only", "built: "]),
+        ("verdicts", &["--only", "bootstrap: "]),
+        ("verdicts", &["--only", "no API key"]),
         ("verdicts", &["--only", "udp: "]),
         ("verdicts", &["--only", "a missing extension is reported"]),
         ("edge_gateway", &[]),
