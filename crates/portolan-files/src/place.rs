@@ -7,6 +7,7 @@ use std::sync::Arc;
 pub(crate) struct Position {
     /// Counted from 1. 0: unknown.
     pub(crate) line: u32,
+    /// Counted from 1, in characters.
     pub(crate) column: u32,
 }
 

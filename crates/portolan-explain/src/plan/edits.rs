@@ -58,6 +58,8 @@ pub(super) struct EditedMessage {
 }
 
 /// The edits that the search has found so far.
+///
+/// Changes arrive with their secrets, and nothing redacts an [`Edit`] later. Its texts must come from a redacted copy.
 #[derive(Default)]
 pub(super) struct Edits {
     found: BTreeMap<RequestChangeKind, Vec<Tally>>,

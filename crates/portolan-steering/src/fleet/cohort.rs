@@ -18,6 +18,8 @@ const VOTER: u64 = (1 << 24) - 1;
 pub(super) type Effect = Option<(EventKind, String)>;
 
 /// The configurations that share a rollout.
+///
+/// Replicas of other releases read its JSON. A new field therefore needs `#[serde(default)]`, and an earlier release drops it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cohort {
     pub(crate) id: ConfigId,
