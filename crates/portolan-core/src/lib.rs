@@ -43,6 +43,7 @@ mod pool;
 #[doc(hidden)]
 pub mod recording;
 mod references;
+mod reported_versions;
 mod resource;
 mod resource_failure;
 mod resource_set;
@@ -81,6 +82,7 @@ pub use pool::Pool;
 #[doc(hidden)]
 pub use references::NoReferences;
 pub use references::{Facts, ReadyWhen, Reference, References, SourceId, Strength};
+pub use reported_versions::ReportedVersions;
 #[doc(hidden)]
 pub use resource::EntryForm;
 #[doc(hidden)]

@@ -7,9 +7,9 @@ use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::ReportedVersions;
 use portolan_core::{
-    Generation, Name, Resource, Selection, TypeUrl, Version, coalesce, empty_entry, heartbeat_entry,
+    Generation, Name, ReportedVersions, Resource, Selection, TypeUrl, Version, coalesce,
+    empty_entry, heartbeat_entry,
 };
 
 use crate::Variant;

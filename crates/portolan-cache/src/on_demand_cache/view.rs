@@ -2,10 +2,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::internal::{ReportedVersions, ViewWrapper};
+use portolan_core::internal::ViewWrapper;
 use portolan_core::{
-    Delivery, GroupKey, Name, Publication, ResourceSet, Settlement, Standing, SubscriptionChange,
-    TurnEnd, TypeUrl, View,
+    Delivery, GroupKey, Name, Publication, ReportedVersions, ResourceSet, Settlement, Standing,
+    SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
 use super::store::Store;

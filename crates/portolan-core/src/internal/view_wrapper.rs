@@ -1,10 +1,9 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use super::ReportedVersions;
 use crate::{
-    Delivery, Publication, ResourceSet, Settlement, Standing, SubscriptionChange, TurnEnd, TypeUrl,
-    View,
+    Delivery, Publication, ReportedVersions, ResourceSet, Settlement, Standing, SubscriptionChange,
+    TurnEnd, TypeUrl, View,
 };
 
 /// A view that wraps other views. It has the methods of [`View`], which documents them, but no defaults.

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
-use portolan_core::internal::{FirstSnapshots, ReportedVersions, lock};
+use portolan_core::internal::{FirstSnapshots, lock};
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_core::{Snapshot, TypeUrl, View};
+use portolan_core::{ReportedVersions, Snapshot, TypeUrl, View};
 use tokio::time::{Instant, sleep_until};
 
 use super::state::OpenStream;

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use portolan_core::View;
-use portolan_core::internal::ReportedVersions;
+use portolan_core::{ReportedVersions, View};
 use portolan_engine::Request;
 use tokio::time::Instant;
 

@@ -12,9 +12,9 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::{ReportedVersions, is_confidential};
+use portolan_core::internal::is_confidential;
 use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
-use portolan_core::{Resource, Snapshot, StreamError, TypeUrl};
+use portolan_core::{ReportedVersions, Resource, Snapshot, StreamError, TypeUrl};
 use portolan_engine::Response;
 use tokio::time::timeout;
 

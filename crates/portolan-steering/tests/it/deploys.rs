@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use portolan_core::internal::ReportedVersions;
 use portolan_core::well_known::ROUTE;
-use portolan_core::{Name, Node, Peer, Snapshot, Source as _, SubscriptionChange, View};
+use portolan_core::{
+    Name, Node, Peer, ReportedVersions, Snapshot, Source as _, SubscriptionChange, View,
+};
 use portolan_steering::{ConfigId, Reception};
 use portolan_testkit::fixture;
 use tempfile::{TempDir, tempdir};

@@ -5,9 +5,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_cache::{LinearCache, MuxCache};
-use portolan_core::internal::ReportedVersions;
 use portolan_core::well_known::{ENDPOINT, ROUTE};
-use portolan_core::{Node, Peer, Snapshot, Source, SubscriptionChange, TurnEnd};
+use portolan_core::{Node, Peer, ReportedVersions, Snapshot, Source, SubscriptionChange, TurnEnd};
 use portolan_steering::EventKind::{Quarantined, RolloutCompleted, RolloutFailed};
 use portolan_steering::{RolloutPlan, Steering, Step};
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, fixture};

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use portolan_analysis::pieces::Piece;
-use portolan_core::internal::ReportedVersions;
-use portolan_core::{Resource, ResourceSet, TypeUrl};
+use portolan_core::{ReportedVersions, Resource, ResourceSet, TypeUrl};
 
 use crate::archive::Archive;
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-use portolan_core::internal::ReportedVersions;
 use portolan_core::well_known::{EXTENSION_CONFIG, FILTER_CHAIN, LISTENER};
-use portolan_core::{Node, Peer, Snapshot, Source as _, SubscriptionChange, TurnEnd};
+use portolan_core::{
+    Node, Peer, ReportedVersions, Snapshot, Source as _, SubscriptionChange, TurnEnd,
+};
 
 use super::source::Revisions;
 use crate::bed::{Envoy, Replica};
