@@ -204,38 +204,41 @@ async fn a_replica_that_never_had_the_old_bundle_withholds_the_new_authority() {
     assert_eq!(trusted(&second).await, ["staff"]);
 }
 
+/// A replica with rollouts, and the view of its canary.
+fn start_with_canary(store: &MemoryStore) -> (Replica, Box<dyn View>) {
+    let replica = start(in_steps().with_decisions(store.clone()));
+    let canary = Node::new("canary").with_metadata("canary", "true");
+    let view = connect(&replica, canary);
+    (replica, view)
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_new_replica_knows_a_rotation_that_changed_nothing_else() {
     let store = MemoryStore::default();
-    let shared = || start(Steering::builder().with_decisions(store.clone()));
-    let first = shared();
-    let open = first.publish(&model(Routes::Open, &["former"]));
-    for authorities in [&["former", "staff"][..], &["staff"]] {
-        settle().await;
+    let (first, canary) = start_with_canary(&store);
+    for authorities in [&["former"][..], &["former", "staff"], &["staff"]] {
         first.publish(&model(Routes::Open, authorities));
+        settle().await;
     }
-    settle().await;
-    drop(first);
+    drop((first, canary));
 
-    let second = shared();
+    let (second, _canary) = start_with_canary(&store);
     second.publish(&model(Routes::Restricted, &["staff", "partner"]));
     settle().await;
-    roll_back(&second, open).await.unwrap();
     assert_eq!(trusted(&second).await, ["staff"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn replicas_with_different_bundles_stop_writing() {
     let store = MemoryStore::default();
-    let replicas = ["former", "staff"].map(|authority| {
-        let replica = start(Steering::builder().with_decisions(store.clone()));
+    let _replicas = ["former", "staff"].map(|authority| {
+        let (replica, canary) = start_with_canary(&store);
         replica.publish(&model(Routes::Open, &[authority]));
-        replica
+        (replica, canary)
     });
     settle().await;
-    let (before, records) = store.list("decisions/").await.unwrap();
+    let (_, records) = store.list("decisions/").await.unwrap();
     assert_eq!(records.len(), 1);
     settle().await;
-    assert_eq!(store.list("decisions/").await.unwrap().0, before);
-    drop(replicas);
+    assert_eq!(store.list("decisions/").await.unwrap().1, records);
 }
