@@ -69,6 +69,13 @@ impl Members {
         self.all.iter().map(|(_, is_changed)| *is_changed).collect()
     }
 
+    /// Whether Envoy can judge the resource without its members. A QUIC listener needs a complete filter chain.
+    pub(super) fn can_be_empty(&self) -> bool {
+        let mut fields = protobuf::fields(&self.rest).map_while(Result::ok);
+        let is_udp = fields.any(|(number, _)| number == listener::UDP_LISTENER_CONFIG);
+        self.resource.0 != LISTENER || !is_udp
+    }
+
     /// The snapshot without the other members.
     pub(super) fn only(&self, positions: Range<usize>) -> Snapshot {
         let (url, name) = &self.resource;

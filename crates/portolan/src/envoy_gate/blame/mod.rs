@@ -175,7 +175,12 @@ impl InvalidPart<'_> {
     /// `None` if Envoy rejects the resource even without its members.
     fn first_invalid_member(&mut self, members: &Members) -> Result<Option<usize>, EnvoyGateError> {
         let mut message = self.message.clone();
-        let run = |count| self.run(&self.fold(&members.only(0..count)));
+        let run = |count| {
+            if count == 0 && !members.can_be_empty() {
+                return Ok(Run::Accepted);
+            }
+            self.run(&self.fold(&members.only(0..count)))
+        };
         let at = first_invalid(&members.changed(), &mut message, run)?;
         self.message = message;
         Ok(at)

@@ -1,7 +1,8 @@
-//! The search with an Envoy that rejects each bootstrap with the word `bad`.
+//! The search with an Envoy that rejects each bootstrap with the word `bad`, and each UDP listener without a named filter chain.
 
 use portolan_resources::build::all_setters::*;
 use portolan_resources::{AddTyped as _, build};
+use portolan_types::envoy::config::listener::v3::Listener;
 use portolan_types::envoy::config::route::v3::Vhds;
 use prost::Message as _;
 
@@ -61,7 +62,14 @@ fn blamed(previous: &Snapshot, snapshot: &Snapshot) -> String {
     let proxies = Proxies::default();
     let fold = Fold::new(snapshot, &proxies);
     let run = |parts: &[FoldedResource]| {
-        let bootstrap = fold.bootstrap(parts)?.encode_to_vec();
+        let bootstrap = fold.bootstrap(parts)?;
+        let resources = bootstrap.static_resources.iter();
+        for listener in resources.flat_map(|resources| &resources.listeners) {
+            if listener.udp_listener_config.is_some() && listener.filter_chains.is_empty() {
+                return Ok(Run::Rejected("no QUIC socket".to_owned()));
+            }
+        }
+        let bootstrap = bootstrap.encode_to_vec();
         if bootstrap.windows(3).any(|word| word == b"bad") {
             return Ok(Run::Rejected("it is bad".to_owned()));
         }
@@ -118,11 +126,30 @@ fn the_first_of_two_invalid_chains_is_blamed_and_not_their_valid_neighbour() {
 fn a_listener_is_blamed_as_a_whole_for_its_own_fields() {
     let previous = gateway(&[GOOD; 3], false);
     let listener = previous.lookup(&LISTENER, "https").present().unwrap();
-    let mut listener =
-        portolan_types::envoy::config::listener::v3::Listener::decode(listener.body()).unwrap();
+    let mut listener = Listener::decode(listener.body()).unwrap();
     "bad".clone_into(&mut listener.stat_prefix);
     let mut snapshot = previous.edit();
     snapshot.remove(&LISTENER, "https");
     snapshot.add(&listener).unwrap();
     assert_eq!(blamed(&previous, &snapshot.build()), "https");
+}
+
+#[test]
+fn a_quic_listener_is_not_blamed_for_its_only_host() {
+    let with_quic = |site| {
+        let snapshot = gateway(&[site], false);
+        let listener = snapshot.lookup(&LISTENER, "https").present().unwrap();
+        let mut listener = Listener::decode(listener.body()).unwrap();
+        listener.udp_listener_config.get_or_insert_default();
+        let mut snapshot = snapshot.edit();
+        snapshot.remove(&LISTENER, "https");
+        snapshot.add(&listener).unwrap();
+        snapshot.build()
+    };
+    let bad = Site {
+        host: "bad",
+        ..GOOD
+    };
+    let culprit = blamed(&with_quic(GOOD), &with_quic(bad));
+    assert_eq!(culprit, "routes virtual_hosts[0]");
 }
