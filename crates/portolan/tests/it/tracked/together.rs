@@ -1,6 +1,9 @@
 //! The tracked translator with gates, sources and steering.
 
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use portolan::prelude::*;
 use portolan::tracked::Tables;
@@ -39,6 +42,41 @@ async fn a_gate_denies_the_whole_snapshot_and_the_changed_parts_show_it() {
     let changes = bed.changes(|model| model.insert(SITES, "mail", 8001));
     assert_eq!(changes.await, ["endpoints inbox"]);
     assert_eq!(withheld(SERVICE, "inbox"), None);
+}
+
+/// Blames each changed listener until a file exists.
+#[derive(Debug)]
+struct NeedsFile(Arc<AtomicBool>);
+
+impl Gate<String> for NeedsFile {
+    fn check(&self, proposal: &Proposal<'_, String>) -> Result<(), GateError> {
+        if proposal.previous().is_none() || self.0.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let mut changed = proposal.upserts();
+        match changed.find(|resource| *resource.type_url() == well_known::LISTENER) {
+            Some(listener) => {
+                let culprit = (well_known::LISTENER, listener.name().clone());
+                Err(GateError::new("no such file").with_culprit(culprit, None))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unrelated_edit_checks_the_culprit_of_a_gate_again_after_a_minute() {
+    let has_file = Arc::new(AtomicBool::new(false));
+    let gate = NeedsFile(Arc::clone(&has_file));
+    let bed = Bed::start(|builder| builder.with_gate(gate)).await;
+    bed.changes(|model| model.insert(SITES, "mail", 8005)).await;
+    has_file.store(true, Ordering::Relaxed);
+
+    let changes = bed.changes(|model| model.insert(SLICES, "inbox/0", 9001));
+    assert_eq!(changes.await, ["endpoints inbox"]);
+    tokio::time::sleep(Duration::from_secs(61)).await;
+    let changes = bed.changes(|model| model.insert(SLICES, "inbox/0", 9002));
+    assert_eq!(changes.await, ["endpoints inbox", "listener mail"]);
 }
 
 /// Applies each port to its own tables, and answers when it has passed them on.
