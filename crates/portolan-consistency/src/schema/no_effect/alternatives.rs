@@ -42,6 +42,7 @@ impl<'a> Alternatives<'a> {
 struct PathTest {
     literal: String,
     is_prefix: bool,
+    ignores_case: bool,
 }
 
 impl PathTest {
@@ -53,11 +54,13 @@ impl PathTest {
         } else {
             text_test::EXACT
         };
-        let literal = matcher.text(field).to_owned();
+        let test = Self {
+            literal: matcher.text(field).to_owned(),
+            is_prefix,
+            ignores_case: matcher.number(text_test::IGNORES_CASE) != 0,
+        };
         // Without a slash, it is unknown which paths were meant.
-        literal
-            .starts_with('/')
-            .then_some(Self { literal, is_prefix })
+        test.literal.starts_with('/').then_some(test)
     }
 
     /// The test for the same paths in the form in which Envoy sees them.
@@ -67,12 +70,14 @@ impl PathTest {
         Self {
             literal: path.replace(' ', "%20"),
             is_prefix: self.is_prefix && query.is_none(),
+            ignores_case: self.ignores_case,
         }
     }
 
     fn covers(&self, other: &Self) -> bool {
         // A star is no wildcard, so such a test misses the paths for which it was meant.
-        if self.literal.ends_with('*') {
+        let has_star = self.literal.ends_with('*');
+        if has_star || (other.ignores_case && !self.ignores_case) {
             false
         } else if self.is_prefix {
             other.literal.starts_with(&self.literal)

@@ -134,29 +134,36 @@ enum PathFlaw {
     Star,
 }
 
-/// The fields of a message that test the start or the whole of a path.
+/// The fields of a message that test a path.
 struct PathFields {
     regex: Field,
     prefix: Field,
     other_literals: &'static [Field],
+    /// The literals that need not start at the start of the path.
+    inner_literals: &'static [Field],
 }
 
 const OF_ROUTE_MATCH: PathFields = PathFields {
     regex: route_match::REGEX,
     prefix: route_match::PREFIX,
     other_literals: &[route_match::PATH, route_match::SEGMENTS],
+    inner_literals: &[],
 };
 
 const OF_STRING_MATCHER: PathFields = PathFields {
     regex: text_test::REGEX,
     prefix: text_test::PREFIX,
     other_literals: &[text_test::EXACT],
+    inner_literals: &[text_test::SUFFIX, text_test::CONTAINS],
 };
 
 fn unmet_path(conditions: Body<'_>, fields: &PathFields) -> Option<Unmet> {
+    let has_query = |field: &&Field| conditions.text(**field).contains(['?', '#']);
     let (field, text, flaw) = if let Some(matcher) = conditions.message(fields.regex) {
         let pattern = matcher.text(regex::PATTERN);
         (fields.regex, pattern, flaw_of_regex(pattern)?)
+    } else if let Some(field) = fields.inner_literals.iter().find(has_query) {
+        (*field, conditions.text(*field), PathFlaw::Query)
     } else {
         // The empty prefix matches all paths.
         let field = if conditions.text(fields.prefix).is_empty() {

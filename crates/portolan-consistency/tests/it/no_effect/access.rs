@@ -263,6 +263,9 @@ fn an_unmatched_rbac_condition_is_an_error_if_it_would_refuse() {
     let path = |prefix: &str| format!("url_path {{ path {{ prefix: {prefix:?} }} }}");
     let negated = format!("not_rule {{ {} }}", path("admin"));
     let exact = r#"url_path { path { exact: "/admin" } }"#;
+    let test = |matcher: &str| format!("url_path {{ path {{ {matcher} }} }}");
+    let in_any_case = test(r#"prefix: "/admin?" ignore_case: true"#);
+    let in_any_case = format!("{exact} }} permissions {{ {in_any_case}");
     let beside = |first: &str, second| format!("{first} }} permissions {{ {}", path(second));
     let set = |kind| {
         format!(
@@ -280,6 +283,9 @@ fn an_unmatched_rbac_condition_is_an_error_if_it_would_refuse() {
             ADVISORY,
         ),
         ("rules", "DENY", set("or_rules"), ADVISORY),
+        ("rules", "DENY", in_any_case, ERROR),
+        ("rules", "DENY", test(r#"suffix: "?debug""#), ERROR),
+        ("rules", "DENY", test(r#"contains: "?debug""#), ERROR),
         ("rules", "DENY", set("and_rules"), ERROR),
         ("rules", "DENY", beside(exact, "/admin/*"), ERROR),
         ("rules", "DENY", beside(&path("/admin/"), "/admin?"), ERROR),
