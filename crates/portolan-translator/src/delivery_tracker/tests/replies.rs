@@ -10,7 +10,7 @@ use crate::tracked::{Key, Types};
 
 const VIEW: ViewId = ViewId::new(1);
 
-/// A translator in which the virtual host `shop` is the only member that has changed.
+/// A translator in which the virtual host `shop` is the only member that has changed before publication 9.
 struct Translator {
     has_names: bool,
     counted_nacks: CountedNacks,
@@ -40,7 +40,7 @@ impl Evidence for Translator {
 
     fn culprit(&self, _: &Key, window: Window) -> Culprit {
         Culprit {
-            member: Some("shop".into()),
+            member: (window.through < generation(9)).then(|| "shop".into()),
             after: window.after,
             is_final: true,
         }
@@ -228,6 +228,20 @@ fn the_equal_nack_of_another_resource_is_no_verdict_on_a_correction() {
     other.rejected[0].name = "y".into();
     report(&tracker, 6, &other);
     assert!(!is_final_nack(&tracker, 6));
+}
+
+#[test]
+fn a_suspect_that_becomes_invalid_through_a_later_change_does_not_blame_the_earlier_one() {
+    for (invalid_in, is_blamed) in [(5, true), (9, false)] {
+        let tracker = settled_with(&[ROUTE]);
+        report(&tracker, 5, &rejecting(ROUTE, Blame::Suspect, "regex"));
+        report(
+            &tracker,
+            invalid_in,
+            &rejecting(ROUTE, Blame::Invalid, "regex"),
+        );
+        assert_eq!(is_final_nack(&tracker, 5), is_blamed);
+    }
 }
 
 #[test]
