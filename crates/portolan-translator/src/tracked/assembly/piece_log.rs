@@ -74,6 +74,11 @@ impl PieceLog {
         // A node can answer a publication before the loop has logged it.
         let has_last_publication = window.through <= log.newest;
         let changed = log.changed_in(resource, window);
+        let since = Window {
+            after: Some(window.through),
+            through: log.newest,
+        };
+        let changed_since = log.changed_in(resource, since);
         drop(log);
 
         let after = match &changed {
@@ -83,8 +88,9 @@ impl PieceLog {
         };
         let mut suspects = changed.unwrap_or_default();
         if suspects.len() != 1 {
-            // The log names no single piece, but the resource may have only one.
-            suspects.clear();
+            // The log names no single piece, but the resource may have only one. The NACKed version also had those that the model has
+            // lost since.
+            suspects = changed_since.unwrap_or_default();
             if let Some(resource) = entry(model, resource) {
                 suspects.extend(
                     Piece::members(resource)
@@ -142,5 +148,40 @@ impl Entries {
             }
         }
         Some(changed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::Resource;
+
+    use super::*;
+
+    fn generation(number: u64) -> Generation {
+        (0..number).fold(Generation::default(), |generation, _| generation.next())
+    }
+
+    #[test]
+    fn the_only_host_is_not_blamed_for_a_version_that_had_a_second_one() {
+        // A route configuration whose only virtual host has the name `shop`.
+        let routes = Resource::builder(ROUTE, "r", b"\x12\x06\x0a\x04shop".to_vec());
+        let mut model = Snapshot::builder();
+        model.insert(routes).unwrap();
+        let model = model.build();
+        let host = |name: &str| Piece::whole(&ROUTE, "r").with_member(name);
+        let log = PieceLog::default();
+        log.add(generation(5), Some(vec![host("shop"), host("mail")]));
+        // This publication deletes `mail` again.
+        log.add(generation(6), Some(vec![host("mail")]));
+
+        for after in [None, Some(generation(4))] {
+            let culprit = |through| {
+                let through = generation(through);
+                let window = Window { after, through };
+                log.culprit(&(ROUTE, "r".into()), window, &model).member
+            };
+            assert_eq!(culprit(5), None);
+            assert_eq!(culprit(6), Some("shop".into()));
+        }
     }
 }
