@@ -16,9 +16,11 @@ pub(super) struct Answers {
     pub(super) moving_hosts: Memo<(), BTreeMap<(TypeUrl, Name), MovingHosts>>,
     pub(super) reused_assignments: Memo<(), BTreeSet<Name>>,
     pub(super) old_users: Memo<Piece, BTreeSet<Piece>>,
-    /// By the changed resources, and those of their types that collide.
-    pub(super) units: Memo<(Vec<Piece>, BTreeSet<TypeUrl>), Vec<Vec<Piece>>>,
+    pub(super) units: Memo<UnitsKey, Vec<Vec<Piece>>>,
 }
+
+/// The changed resources, and those of their types that collide.
+type UnitsKey = (Vec<Piece>, BTreeSet<TypeUrl>);
 
 /// The results of one function, by its argument.
 pub(super) struct Memo<K, V>(Mutex<BTreeMap<K, Arc<V>>>);

@@ -9,6 +9,7 @@ mod dual_stack;
 mod grpc_only;
 mod jwks_urls;
 mod kinds;
+mod mcp;
 mod no_effect;
 mod places;
 mod references;

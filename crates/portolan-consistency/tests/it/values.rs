@@ -3,7 +3,7 @@
 use portolan_consistency::schema::{RegexLimit, Validator};
 use portolan_consistency::{Checks, FindingKind, Policy, Severity};
 use portolan_core::Resource;
-use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET};
+use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, SECRET};
 use portolan_resources::{TypedResource as _, build};
 use portolan_types::prost_types::Struct;
 use portolan_types::prost_types::value::Kind;
@@ -593,20 +593,4 @@ fn a_field_that_envoy_1_40_lacks_is_a_warning() {
     );
     assert_eq!(errors(&unreleased), [""; 0]);
     assert_valid(&mirror(""));
-}
-
-#[test]
-fn an_mcp_body_limit_above_ten_mebibytes_is_an_error() {
-    for (size, expected) in [(10 << 20, 0), ((10 << 20) + 1, 1)] {
-        for message in ["Mcp", "McpOverride"] {
-            let filter = format!(
-                "typed_config {{ [@ext.filters.http.mcp.v3.{message}] {{ max_request_body_size {{ value: {size} }} }} }}"
-            );
-            let found = errors(&resource(&EXTENSION_CONFIG, "mcp", &filter));
-            let about_size = found
-                .iter()
-                .filter(|text| text.contains("at most 10485760"));
-            assert_eq!(about_size.count(), expected, "{found:?}");
-        }
-    }
 }

@@ -130,10 +130,10 @@ impl TypeState {
     }
 
     /// A reply can have the correction of a suspect too. It counts as delivered from now on, although it is sent later.
-    pub(super) fn note_changed_suspects(&mut self, payload: &Payload) {
-        if self.nacked.suspects.is_empty() {
+    pub(super) fn note_changed_suspects(&mut self, payload: Option<&Payload>) {
+        let Some(payload) = payload.filter(|_| !self.nacked.suspects.is_empty()) else {
             return;
-        }
+        };
         for resource in self.undelivered(payload) {
             self.nacked.suspects.note_change(resource.name());
         }
