@@ -245,6 +245,17 @@ fn a_suspect_that_becomes_invalid_through_a_later_change_does_not_blame_the_earl
 }
 
 #[test]
+fn the_nack_of_an_older_snapshot_is_no_verdict_on_a_correction_that_waits_for_the_store() {
+    let tracker = settled_with(&[ROUTE]);
+    let nack = rejecting(ROUTE, Blame::Invalid, "regex");
+    report(&tracker, 5, &nack);
+    report_without_model(&tracker, 6, &nack);
+    assert!(!is_final_nack(&tracker, 6));
+    report(&tracker, 6, &nack);
+    assert!(is_final_nack(&tracker, 6));
+}
+
+#[test]
 fn a_correction_that_is_a_mere_suspect_has_no_verdict() {
     let tracker = settled_with(&[ROUTE]);
     report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
