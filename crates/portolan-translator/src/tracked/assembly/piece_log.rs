@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use portolan_analysis::pieces::{Piece, Pieces};
+use portolan_analysis::pieces::{Piece, PieceChange, Pieces};
 use portolan_core::internal::lock;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Generation, Name, NoReferences, Snapshot, ValueId};
@@ -21,6 +21,9 @@ const MAX_CHANGES: usize = 1024;
 /// A rollout and a quarantine give the nodes of a group only a few different snapshots.
 const MAX_COMPARISONS: usize = 4;
 
+/// The pieces of route configurations and listeners that one publication adds, changes or removes.
+pub(crate) type Changes = Vec<(Piece, PieceChange)>;
+
 #[derive(Default)]
 pub(crate) struct PieceLog {
     entries: Mutex<Entries>,
@@ -29,10 +32,12 @@ pub(crate) struct PieceLog {
 
 #[derive(Default)]
 struct Entries {
-    changes: VecDeque<(Generation, Piece)>,
+    changes: VecDeque<(Generation, (Piece, PieceChange))>,
     /// The log has all changes after this publication.
     complete_after: Generation,
     newest: Generation,
+    /// The changes that the loop is writing to the cache. A node can NACK them before their generation is known.
+    announced: Changes,
     /// The last results of [`PieceLog::differing`] by the ids of both snapshots, the newest first.
     comparisons: VecDeque<([ValueId; 2], Arc<BTreeSet<Piece>>)>,
 }
@@ -47,10 +52,16 @@ impl PieceLog {
         self.has_names.store(true, Ordering::Relaxed);
     }
 
+    /// Notes the changes of a publication that is about to reach the cache, in place of those announced before.
+    pub(crate) fn announce(&self, changed: Changes) {
+        lock(&self.entries).announced = changed;
+    }
+
     /// Records a publication. `changed` is `None` if its changes are unknown.
-    pub(crate) fn add(&self, generation: Generation, changed: Option<Vec<Piece>>) {
+    pub(crate) fn add(&self, generation: Generation, changed: Option<Changes>) {
         let mut log = lock(&self.entries);
         log.newest = generation;
+        log.announced.clear();
         let changed = match changed {
             Some(changed) if changed.len() <= MAX_CHANGES => changed,
             _ => {
@@ -58,8 +69,8 @@ impl PieceLog {
                 return;
             }
         };
-        for piece in changed {
-            log.changes.push_back((generation, piece));
+        for change in changed {
+            log.changes.push_back((generation, change));
         }
         while log.changes.len() > MAX_CHANGES
             && let Some((lost, _)) = log.changes.pop_front()
@@ -73,12 +84,14 @@ impl PieceLog {
         let log = lock(&self.entries);
         // A node can answer a publication before the loop has logged it.
         let has_last_publication = window.through <= log.newest;
-        let changed = log.changed_in(resource, window);
+        let is_publishing = !log.announced.is_empty();
+        let changed = log.members(resource, window, |how| how != PieceChange::Removed);
         let since = Window {
             after: Some(window.through),
-            through: log.newest,
+            // The model can already be that of the announced publication.
+            through: log.newest.next(),
         };
-        let changed_since = log.changed_in(resource, since);
+        let removed_since = log.members(resource, since, |how| how == PieceChange::Removed);
         drop(log);
 
         let after = match &changed {
@@ -90,7 +103,7 @@ impl PieceLog {
         if suspects.len() != 1 {
             // The log names no single piece, but the resource may have only one. The NACKed version also had those that the model has
             // lost since.
-            suspects = changed_since.unwrap_or_default();
+            suspects = removed_since.unwrap_or_default();
             if let Some(resource) = entry(model, resource) {
                 suspects.extend(
                     Piece::members(resource)
@@ -105,7 +118,8 @@ impl PieceLog {
         } else {
             None
         };
-        let is_final = has_last_publication || (member.is_some() && after.is_some());
+        let is_final =
+            has_last_publication || (!is_publishing && member.is_some() && after.is_some());
         Culprit {
             member,
             after,
@@ -133,26 +147,40 @@ impl PieceLog {
 }
 
 impl Entries {
-    /// The names of the pieces of a resource that changed in a window, with `None` for a change outside of its virtual hosts and filter
-    /// chains. Returns `None` if the log does not reach back to the start of the window.
-    fn changed_in(&self, (url, name): &Key, window: Window) -> Option<BTreeSet<Option<Name>>> {
+    /// The names of the pieces of a resource that have a selected change in a window, with `None` for a change outside of its virtual hosts
+    /// and filter chains. Returns `None` if the log does not reach back to the start of the window.
+    fn members(
+        &self,
+        (url, name): &Key,
+        window: Window,
+        is_selected: fn(PieceChange) -> bool,
+    ) -> Option<BTreeSet<Option<Name>>> {
         let after = window.after?;
         if after < self.complete_after {
             return None;
         }
-        let mut changed = BTreeSet::new();
-        for (generation, piece) in &self.changes {
-            let is_in_window = after < *generation && *generation <= window.through;
-            if is_in_window && piece.type_url == *url && piece.name == *name {
-                changed.insert(piece.member.clone());
+        let mut changes = Vec::new();
+        for (generation, change) in &self.changes {
+            if after < *generation && *generation <= window.through {
+                changes.push(change);
             }
         }
-        Some(changed)
+        if self.newest < window.through && after < window.through {
+            changes.extend(&self.announced);
+        }
+        let mut members = BTreeSet::new();
+        for (piece, how) in changes {
+            if piece.type_url == *url && piece.name == *name && is_selected(*how) {
+                members.insert(piece.member.clone());
+            }
+        }
+        Some(members)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use portolan_analysis::pieces::PieceChange::{Added, Changed, Removed};
     use portolan_core::Resource;
 
     use super::*;
@@ -161,27 +189,48 @@ mod tests {
         (0..number).fold(Generation::default(), |generation, _| generation.next())
     }
 
-    #[test]
-    fn the_only_host_is_not_blamed_for_a_version_that_had_a_second_one() {
-        // A route configuration whose only virtual host has the name `shop`.
+    fn host(name: &str, how: PieceChange) -> (Piece, PieceChange) {
+        (Piece::whole(&ROUTE, "r").with_member(name), how)
+    }
+
+    /// Asks with a model whose route configuration has only the virtual host `shop`.
+    fn culprit(log: &PieceLog, after: Option<u64>, through: u64) -> Culprit {
         let routes = Resource::builder(ROUTE, "r", b"\x12\x06\x0a\x04shop".to_vec());
         let mut model = Snapshot::builder();
         model.insert(routes).unwrap();
-        let model = model.build();
-        let host = |name: &str| Piece::whole(&ROUTE, "r").with_member(name);
-        let log = PieceLog::default();
-        log.add(generation(5), Some(vec![host("shop"), host("mail")]));
-        // This publication deletes `mail` again.
-        log.add(generation(6), Some(vec![host("mail")]));
+        let window = Window {
+            after: after.map(generation),
+            through: generation(through),
+        };
+        log.culprit(&(ROUTE, "r".into()), window, &model.build())
+    }
 
-        for after in [None, Some(generation(4))] {
-            let culprit = |through| {
-                let through = generation(through);
-                let window = Window { after, through };
-                log.culprit(&(ROUTE, "r".into()), window, &model).member
-            };
-            assert_eq!(culprit(5), None);
-            assert_eq!(culprit(6), Some("shop".into()));
+    #[test]
+    fn the_only_host_is_not_blamed_for_a_version_that_had_a_second_one() {
+        let log = PieceLog::default();
+        log.add(
+            generation(5),
+            Some(vec![host("shop", Added), host("mail", Added)]),
+        );
+        log.announce(vec![host("mail", Removed)]);
+        assert_eq!(culprit(&log, Some(4), 5).member, None);
+
+        log.add(generation(6), Some(vec![host("mail", Removed)]));
+        for after in [None, Some(4)] {
+            assert_eq!(culprit(&log, after, 5).member, None);
+            assert_eq!(culprit(&log, after, 6).member, Some("shop".into()));
         }
+    }
+
+    #[test]
+    fn a_nack_that_overtakes_the_log_is_not_blamed_on_the_edit_before() {
+        let log = PieceLog::default();
+        log.add(generation(5), Some(vec![host("blog", Changed)]));
+        log.announce(vec![host("mail", Changed)]);
+
+        assert_ne!(culprit(&log, Some(4), 6).member, Some("blog".into()));
+        assert!(!culprit(&log, Some(4), 6).is_final);
+        assert_eq!(culprit(&log, Some(5), 6).member, Some("mail".into()));
+        assert_eq!(culprit(&log, Some(4), 5).member, Some("blog".into()));
     }
 }

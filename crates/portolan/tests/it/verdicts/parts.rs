@@ -57,6 +57,24 @@ async fn a_correction_does_not_get_the_equal_nack_of_a_neighbour() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_site_does_not_get_the_nack_of_a_deleted_neighbour() {
+    let database = Database::new();
+    let replica = Replica::start(&database).await;
+    let proxy = replica.envoy("proxy").await;
+    database.delete("stays");
+    database.put("shop", "/shop");
+    database.put("blog", "/invalid");
+    replica.read().await;
+
+    proxy.set_answering(false);
+    database.delete("blog");
+    replica.read().await;
+    let status = replica.status("shop");
+    assert_eq!(status.state(), Withheld, "{status}");
+    assert!(status.rejection.is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_part_gets_only_its_own_entry_of_a_nack() {
     let database = Database::new();
     let replica = Replica::start(&database).await;
