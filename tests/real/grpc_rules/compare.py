@@ -98,6 +98,8 @@ class Bench:
         first.start()
         second.start()
         command = [self.portolan, "serve", str(self.folder / "served"), "--listen", f"127.0.0.1:{parts.XDS_PORT}"]
+        # This field is an error, but the clients must receive it to show that they ignore it.
+        command += ["--skip-check", "no-effect=match_typed_subject_alt_names"]
         try:
             with running(command, self.log, {"RUST_LOG": "info,portolan_server=debug"}) as process:
                 until(lambda: f":{parts.XDS_PORT}" in self.log.read_text() or process.poll() is not None)
