@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use portolan_tests::load::{Answer, Load, Mix, Record, request};
-use portolan_tests::{Backend, Bootstrap, Envoy, Forwarder, TestError, free_address, get};
+use portolan_tests::{Backend, Bootstrap, Envoy, Forwarder, TestError, free_address};
 use tokio::time::sleep;
 
 use crate::cluster::{ClusterSpec, Waits};
@@ -110,7 +110,19 @@ impl Lab {
         self.publish().await?;
         self.settles().await?;
         let ingress = self.world.listeners.get(INGRESS).ok_or("no listener")?;
-        self.put_load(ingress.address, Counts::All);
+        if self.world.has_tenants(ingress) {
+            // The tenants share the paced requests.
+            let mix = Mix {
+                slow: false,
+                ..Mix::of(self.mix.rate / u32::try_from(self.paths.len())?)
+            };
+            for path in self.paths {
+                let load = Load::start(&self.world.server(ingress, path), &[path], mix);
+                self.loads.push((load, Counts::All));
+            }
+        } else {
+            self.put_load(ingress.address, Counts::All);
+        }
         sleep(STEADY).await;
         Ok(())
     }
@@ -211,14 +223,14 @@ impl Lab {
         }
         for listener in self.world.listeners.values() {
             for (path, cluster) in self.world.served(listener) {
-                let reply = get(listener.address, path).await?;
+                let server = self.world.server(listener, path);
+                let answer = request(&server, path).await.answer;
                 let is_right = match listener.guard {
-                    Some(_) => reply.status == 403,
-                    None => reply.status == 200 && reply.body == self.name(cluster),
+                    Some(_) => matches!(answer, Answer::Response(403, _)),
+                    None => answer == Answer::Response(200, self.name(cluster).to_owned()),
                 };
                 if !is_right {
-                    let text = format!("{path} is answered {} {}", reply.status, reply.body);
-                    return Err(text.into());
+                    return Err(format!("{path} is answered {answer:?}").into());
                 }
             }
         }

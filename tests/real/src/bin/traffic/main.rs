@@ -53,7 +53,7 @@ struct Args {
     /// Requests per second over kept connections; a tenth of that uses new connections.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     rate: u32,
-    /// Run only the three scenarios of the README, in SotW, with `Safe` and with the peer.
+    /// Run only the scenarios whose counts the docs state, in SotW, with `Safe` and with the peer.
     #[arg(long)]
     headline: bool,
     /// Run a few scenarios, and check their results.
@@ -76,7 +76,12 @@ struct Args {
     selection: Selection,
 }
 
-const HEADLINE: [&str; 3] = ["move_and_retire", "thirty_moves", "endpoints_late"];
+const HEADLINE: [&str; 4] = [
+    "move_and_retire",
+    "thirty_moves",
+    "endpoints_late",
+    "busy_gateway",
+];
 
 /// The protocols of the Envoy, with their names in reports.
 const PROTOCOLS: [(&str, Bootstrap); 4] = [

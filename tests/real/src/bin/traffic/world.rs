@@ -1,10 +1,10 @@
 //! The published configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use portolan::core::SnapshotBuilder;
-use portolan::resources::build::{HttpConnectionManagerExt, HttpRouteExt};
+use portolan::resources::build::{HttpConnectionManagerExt, HttpRouteExt, RouteScopeExt};
 use portolan::resources::{AddTyped, build};
 use portolan::types::envoy::config::core::v3::data_source::Specifier;
 use portolan::types::envoy::config::core::v3::grpc_service::{EnvoyGrpc, TargetSpecifier};
@@ -25,7 +25,7 @@ use portolan::types::envoy::extensions::filters::network::http_connection_manage
     HttpConnectionManager, LocalReplyConfig,
 };
 use portolan::types::envoy::r#type::v3::FractionalPercent;
-use portolan_tests::load::{LOCAL_REPLY, RETRY};
+use portolan_tests::load::{LOCAL_REPLY, RETRY, Server};
 use portolan_tests::{TestError, scope, scoped_routes};
 
 use crate::cluster::ClusterSpec;
@@ -58,6 +58,10 @@ pub(crate) struct TableSpec {
     pub(crate) routes: Vec<(String, String)>,
     /// Adds a virtual host without domains, so that Envoy rejects the route configuration.
     pub(crate) broken: bool,
+    /// Whether each route is in its own virtual host, as in a gateway with tenants.
+    pub(crate) has_host_per_route: bool,
+    /// The prefixes whose routes add a response header.
+    pub(crate) edited: BTreeSet<String>,
 }
 
 impl World {
@@ -69,7 +73,7 @@ impl World {
             }
         }
         for (name, table) in &self.tables {
-            out.add(&build::route_configuration(name, [table.host()]))?;
+            out.add(&build::route_configuration(name, table.hosts()))?;
         }
         for (name, listener) in &self.listeners {
             out.add(&listener.message(name))?;
@@ -81,6 +85,21 @@ impl World {
             out.add(&build::trusted_ca(name, certificate.clone()))?;
         }
         Ok(())
+    }
+
+    /// Whether each path of a listener has its own virtual host.
+    pub(crate) fn has_tenants(&self, listener: &ListenerSpec) -> bool {
+        let table = self.tables.get(&listener.table);
+        table.is_some_and(|table| table.has_host_per_route)
+    }
+
+    /// The address and the host for the requests of a path.
+    pub(crate) fn server(&self, listener: &ListenerSpec, path: &str) -> Server {
+        let mut server = Server::from(listener.address);
+        if self.has_tenants(listener) {
+            server.host = tenant_domain(path);
+        }
+        server
     }
 
     /// The clusters of a listener, by path.
@@ -98,21 +117,39 @@ impl TableSpec {
     pub(crate) fn new(routes: impl IntoIterator<Item = (String, String)>) -> Self {
         Self {
             routes: routes.into_iter().collect(),
-            broken: false,
+            ..Self::default()
         }
     }
 
-    fn host(&self) -> VirtualHost {
-        let domains = if self.broken { &[][..] } else { &["*"] };
-        let routes = self.routes.iter().flat_map(|(prefix, cluster)| {
-            let route = build::prefix_route(prefix, cluster);
+    fn hosts(&self) -> Vec<VirtualHost> {
+        if !self.has_host_per_route {
+            return vec![self.host("all", "*", &self.routes)];
+        }
+        let own_host = |route: &(String, String)| {
+            let domain = tenant_domain(&route.0);
+            self.host(&domain, &domain, std::slice::from_ref(route))
+        };
+        self.routes.iter().map(own_host).collect()
+    }
+
+    fn host(&self, name: &str, domain: &str, routes: &[(String, String)]) -> VirtualHost {
+        let domains = (!self.broken).then_some(domain);
+        let routes = routes.iter().flat_map(|(prefix, cluster)| {
+            let mut route = build::prefix_route(prefix, cluster);
+            if self.edited.contains(prefix) {
+                route = route.with_response_header("x-edited", "true");
+            }
             [retried(route.clone()), route]
         });
         VirtualHost {
             include_request_attempt_count: true,
-            ..build::virtual_host("all", domains.iter().copied(), routes)
+            ..build::virtual_host(name, domains, routes)
         }
     }
+}
+
+fn tenant_domain(prefix: &str) -> String {
+    format!("tenant{}", prefix.replace('/', "-"))
 }
 
 /// The same route, for requests that Envoy must retry if they fail.

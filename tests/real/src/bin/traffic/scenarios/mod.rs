@@ -6,6 +6,7 @@ mod mixtures;
 mod moves;
 mod names;
 mod rejections;
+mod tenants;
 mod warming;
 
 use std::pin::Pin;
@@ -94,6 +95,14 @@ pub(crate) const ALL: &[Scenario] = &[
         "a move while another new cluster never warms",
         |lab| Box::pin(warming::unrelated_cold(lab)),
     ),
+    Scenario {
+        paths: tenants::PATHS,
+        ..scenario(
+            "busy_gateway",
+            "ten hosts move to clusters that take 3 to 8 s, beside edits of the other hosts and their endpoints",
+            |lab| Box::pin(tenants::busy_gateway(lab)),
+        )
+    },
     scenario(
         "listener_added",
         "a new listener with its own route configuration and cluster",
