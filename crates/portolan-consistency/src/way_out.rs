@@ -5,6 +5,19 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use crate::finding::last_field;
 use crate::{Finding, FindingKind, Report};
 
+/// The constructor from which a program's checks started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Default,
+    #[cfg_attr(
+        not(feature = "schema"),
+        expect(dead_code, reason = "`Checks::all` needs the schema")
+    )]
+    All,
+    #[default]
+    Custom,
+}
+
 impl Report {
     /// How a program whose resources are correct can publish them despite this finding. `None` if the program has chosen the checks
     /// that deny it, unless a declaration may be missing.
@@ -18,9 +31,15 @@ impl Report {
                 finding.value()
             ));
         }
-        if !self.is_by_default_checks {
-            return None;
-        }
+        let is_about_value = matches!(
+            kind,
+            FindingKind::Schema | FindingKind::Structure | FindingKind::NoEffect
+        );
+        let (constructor, place) = match self.origin_of_checks {
+            Origin::Default => ("default()", ""),
+            Origin::All if is_about_value => ("all(regex_limit)", " instead of `with_all_checks`"),
+            Origin::All | Origin::Custom => return None,
+        };
         if kind == FindingKind::Missing && finding.target() == Some(&ENDPOINT) {
             return Some(format!(
                 "if the cluster has no endpoints yet, add `build::assignment({:?}, [])`",
@@ -28,17 +47,19 @@ impl Report {
             ));
         }
         let field = last_field(finding.path());
-        let is_about_value = matches!(
-            kind,
-            FindingKind::Schema | FindingKind::Structure | FindingKind::NoEffect
-        );
         let exception = if is_about_value && !field.is_empty() {
             format!("with_ignored_field(FindingKind::{kind:?}, {field:?})")
         } else {
             format!("with_policy(FindingKind::{kind:?}, Policy::Warn)")
         };
+        // A second call of `with_checks` would drop the exceptions of the first.
+        if self.has_exceptions {
+            return Some(format!(
+                "if your clients accept it, also call `{exception}` on your `Checks`"
+            ));
+        }
         Some(format!(
-            "if your clients accept it, call `with_checks(Checks::default().{exception})`"
+            "if your clients accept it, call `with_checks(Checks::{constructor}.{exception})`{place}"
         ))
     }
 }

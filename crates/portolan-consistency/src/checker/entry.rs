@@ -64,7 +64,8 @@ impl Checker {
             has_all_denials: self.holds_pieces,
         };
         let mut report = self.store.report_with(&denials, listing, next);
-        report.is_by_default_checks = self.checks.are_defaults;
+        report.origin_of_checks = self.checks.origin;
+        report.has_exceptions = self.checks.has_exceptions();
         report
     }
 }

@@ -298,6 +298,28 @@ async fn an_invalid_field_is_denied_unless_the_named_exception_is_made() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_named_exception_keeps_the_checks_that_the_program_has_chosen() {
+    let mut invalid = build::static_cluster("slow", [ADDRESS]);
+    invalid.connect_timeout = Some(build::duration(Duration::ZERO));
+    let model = with(proxy("web"), &invalid);
+    let exception = r#"with_ignored_field(FindingKind::Schema, "connect_timeout")"#;
+    let all = || Checks::all(RegexLimit::RAISED);
+    let with_another = |checks: Checks| checks.with_ignored_field(FindingKind::Schema, "name");
+    for (checks, way_out) in [
+        (all(), format!("Checks::all(regex_limit).{exception})`")),
+        (with_another(all()), format!("also call `{exception}`")),
+        (
+            with_another(Checks::default()),
+            format!("also call `{exception}`"),
+        ),
+    ] {
+        let plane = registered(builder().with_checks(checks));
+        let error = plane.publish(model.clone()).await.unwrap_err();
+        assert!(error.to_string().contains(&way_out), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_all_checks_deny_a_large_regex_and_a_first_missing_resource() {
     let route = build::prefix_route("/", "web").with_path_regex("/u/[a-zA-Z0-9_-]{1,32}");
     let large = build::virtual_host("shop", ["*"], [route]);
