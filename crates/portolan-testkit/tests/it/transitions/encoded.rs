@@ -121,6 +121,24 @@ fn without_its_ack_a_cluster_is_active_a_second_after_the_timeout_of_its_health_
 }
 
 #[test]
+fn an_edit_of_a_warming_cluster_restarts_the_time_of_its_health_check() {
+    let source = source(routes(&["a"]));
+    let mut pair = connect(&source);
+    pair.client.set_acks(false);
+    source.put([cluster("b"), endpoints("b"), routes(&["b"])]);
+    pair.drive();
+    pair.client.ack(&ENDPOINT);
+    pair.advance(secs(3));
+
+    let alt_stat_name = field(28, "edited");
+    let edited = [cluster("b").build().unwrap().body().to_vec(), alt_stat_name].concat();
+    source.put([Resource::builder(CLUSTER, "b", edited)]);
+    pair.drive();
+    pair.client.ack(&ENDPOINT);
+    expect_arrival(&mut pair, &source, (&ROUTE, "r"), 4);
+}
+
+#[test]
 fn a_listener_that_only_moves_gets_the_long_wait() {
     let source = source(tcp_listener("a", ""));
     let mut pair = connect(&source);
