@@ -94,10 +94,9 @@ impl MovingHosts {
         self.clusters_of_others.contains(cluster)
     }
 
-    /// Whether the old version of a host uses a cluster or an assignment for requests that the new version treats differently.
-    #[must_use]
-    pub fn depends_on(&self, host: &MovingHost, backend: &Piece) -> bool {
-        host.old_backends.contains(backend) || self.filter_backends.contains(backend)
+    /// The clusters and assignments that the old version of a host uses for requests that the new version treats differently.
+    pub fn backends_of<'a>(&'a self, host: &'a MovingHost) -> impl Iterator<Item = &'a Piece> {
+        host.old_backends.iter().chain(self.filter_backends.iter())
     }
 
     /// The `new` route configuration with the `old` version of the `waiting` hosts, whose names must be sorted.

@@ -190,7 +190,11 @@ fn a_host_depends_on_the_backends_of_its_changed_routes_and_of_the_filters_above
         &moving[&(ROUTE, "r".into())].hosts()[0],
     );
     for url in [CLUSTER, ENDPOINT] {
-        let depends_on = |name: &&str| hosts.depends_on(web, &Piece::whole(&url, *name));
+        let depends_on = |name: &&str| {
+            hosts
+                .backends_of(web)
+                .any(|backend| *backend == Piece::whole(&url, *name))
+        };
         let found = Vec::from_iter(["blog", "c", "new", "old"].into_iter().filter(depends_on));
         assert_eq!(found, ["c", "old"]);
     }

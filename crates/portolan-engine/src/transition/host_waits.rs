@@ -157,7 +157,7 @@ impl HostSearch<'_> {
         }
         self.candidates
             .replaced
-            .obstacle(|backend| self.moving.depends_on(host, backend))
+            .obstacle(self.moving.backends_of(host))
     }
 
     /// Whether the client has run the old version of a host behind the published listeners. A mix would otherwise start a version
