@@ -32,9 +32,12 @@ pub(crate) struct PieceLog {
 
 #[derive(Default)]
 struct Entries {
+    /// The added and changed pieces, which a node can NACK.
     changes: VecDeque<(Generation, (Piece, PieceChange))>,
-    /// The log has all changes after this publication.
+    /// `changes` has all of them after this publication.
     complete_after: Generation,
+    /// The newest removals. They have their own limit, so that a mass deletion displaces no change.
+    removals: VecDeque<(Generation, (Piece, PieceChange))>,
     newest: Generation,
     /// The changes that the loop is writing to the cache. A node can NACK them before their generation is known.
     announced: Changes,
@@ -62,21 +65,26 @@ impl PieceLog {
         let mut log = lock(&self.entries);
         log.newest = generation;
         log.announced.clear();
-        let changed = match changed {
-            Some(changed) if changed.len() <= MAX_CHANGES => changed,
-            _ => {
-                log.complete_after = generation;
-                return;
-            }
+        let Some(changed) = changed else {
+            log.complete_after = generation;
+            return;
         };
-        for change in changed {
-            log.changes.push_back((generation, change));
+        for (piece, how) in changed {
+            let list = match how {
+                PieceChange::Removed => &mut log.removals,
+                PieceChange::Added | PieceChange::Changed => &mut log.changes,
+            };
+            list.push_back((generation, (piece, how)));
         }
+        let excess = log.removals.len().saturating_sub(MAX_CHANGES);
+        log.removals.drain(..excess);
         while log.changes.len() > MAX_CHANGES
             && let Some((lost, _)) = log.changes.pop_front()
         {
             log.complete_after = log.complete_after.max(lost);
         }
+        log.changes.shrink_to(2 * MAX_CHANGES);
+        log.removals.shrink_to(2 * MAX_CHANGES);
     }
 
     /// The virtual host or filter chain because of which a node began to NACK a resource in this window.
@@ -160,7 +168,7 @@ impl Entries {
             return None;
         }
         let mut changes = Vec::new();
-        for (generation, change) in &self.changes {
+        for (generation, change) in self.changes.iter().chain(&self.removals) {
             if after < *generation && *generation <= window.through {
                 changes.push(change);
             }
@@ -220,6 +228,15 @@ mod tests {
             assert_eq!(culprit(&log, after, 5).member, None);
             assert_eq!(culprit(&log, after, 6).member, Some("shop".into()));
         }
+    }
+
+    #[test]
+    fn a_mass_deletion_does_not_hide_the_edit_beside_it() {
+        let log = PieceLog::default();
+        let mut changes = vec![host("mail", Changed)];
+        changes.extend((0..2 * MAX_CHANGES).map(|number| host(&number.to_string(), Removed)));
+        log.add(generation(5), Some(changes));
+        assert_eq!(culprit(&log, Some(4), 5).member, Some("mail".into()));
     }
 
     #[test]
