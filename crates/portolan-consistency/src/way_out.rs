@@ -5,6 +5,10 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use crate::finding::last_field;
 use crate::{Finding, FindingKind, Report};
 
+/// The remedy of a regular expression above the proxies' limit.
+pub(crate) const SHRINK_REGEX: &str = "use + or * instead of a counted repetition such as {1,32}, or raise \
+                      re2.max_program_size.error_level in the bootstrap of the proxies";
+
 /// The constructor from which a program's checks started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -31,6 +35,21 @@ impl Report {
                 finding.value()
             ));
         }
+        if self.origin_of_checks == Origin::Custom {
+            return None;
+        }
+        if kind == FindingKind::Missing && finding.target() == Some(&ENDPOINT) {
+            return Some(format!(
+                "if the cluster has no endpoints yet, add `build::assignment({:?}, [])`",
+                finding.value()
+            ));
+        }
+        // Ignoring the field would also pass a regular expression with a syntax error.
+        if finding.remedy() == Some(SHRINK_REGEX) {
+            return Some(
+                "if the proxies' bootstrap raises the limit, pass a higher `RegexLimit`".to_owned(),
+            );
+        }
         let is_about_value = matches!(
             kind,
             FindingKind::Schema | FindingKind::Structure | FindingKind::NoEffect
@@ -40,12 +59,6 @@ impl Report {
             Origin::All if is_about_value => ("all(regex_limit)", " instead of `with_all_checks`"),
             Origin::All | Origin::Custom => return None,
         };
-        if kind == FindingKind::Missing && finding.target() == Some(&ENDPOINT) {
-            return Some(format!(
-                "if the cluster has no endpoints yet, add `build::assignment({:?}, [])`",
-                finding.value()
-            ));
-        }
         let field = last_field(finding.path());
         let exception = if is_about_value && !field.is_empty() {
             format!("with_ignored_field(FindingKind::{kind:?}, {field:?})")

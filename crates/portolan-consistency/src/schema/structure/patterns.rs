@@ -2,14 +2,12 @@ use super::body::{Body, Field};
 use super::reporter::Reporter;
 use crate::schema::RegexLimit;
 use crate::schema::re2::{self, Charset, Unparsed};
+use crate::way_out::SHRINK_REGEX;
 
 pub(super) const REGEX: Field = Field("regex", 2);
 
 /// UTF-8 makes a program at most this many times larger, unless it has a Unicode class.
 const MAX_GROWTH: usize = 8;
-
-const SHRINK: &str = "use + or * instead of a counted repetition such as {1,32}, or raise \
-                      re2.max_program_size.error_level in the bootstrap of the proxies";
 
 /// Checks the syntax, and the size that Envoy limits. An error needs both charsets to fail, since the version decides between them.
 pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
@@ -30,13 +28,13 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
             let says = format!(
                 "is too large: its program has {size} instructions, and the limit is {most}"
             );
-            reporter.envoy("regex", says, SHRINK);
+            reporter.envoy("regex", says, SHRINK_REGEX);
         }
         Some(size) if size > most => {
             let says = format!(
                 "has a program of {size} instructions, and Envoy rejects more than {most} unless its bootstrap raises the limit"
             );
-            reporter.warn("regex", says, SHRINK);
+            reporter.warn("regex", says, SHRINK_REGEX);
         }
         Some(_) if !reporter.warns => {}
         Some(size)
@@ -51,7 +49,7 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
                     "fits Envoy 1.40, but older Envoys that match UTF-8 need {size} instructions, and reject more than {most} \
                      unless their bootstrap raises the limit"
                 );
-                reporter.warn("regex", says, SHRINK);
+                reporter.warn("regex", says, SHRINK_REGEX);
             }
         }
     }

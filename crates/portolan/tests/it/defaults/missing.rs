@@ -298,6 +298,20 @@ async fn an_invalid_field_is_denied_unless_the_named_exception_is_made() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_way_out_of_a_large_regex_is_a_higher_limit() {
+    let route = build::prefix_route("/", "web").with_path_regex("/u/[a-z]{1,64}/[0-9]{1,64}");
+    let routes = build::route_configuration("large", [build::virtual_host("all", ["*"], [route])]);
+    let model = with(proxy("web"), &routes);
+    let plane = |limit| registered(builder().with_all_checks(limit));
+    let denied = plane(RegexLimit::ENVOY_DEFAULT)
+        .publish(model.clone())
+        .await;
+    let error = denied.unwrap_err().to_string();
+    assert!(error.ends_with("pass a higher `RegexLimit`"), "{error}");
+    plane(RegexLimit::RAISED).publish(model).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_named_exception_keeps_the_checks_that_the_program_has_chosen() {
     let mut invalid = build::static_cluster("slow", [ADDRESS]);
     invalid.connect_timeout = Some(build::duration(Duration::ZERO));
