@@ -67,7 +67,7 @@ pub(crate) fn serve() -> Result<(), TestError> {
     Ok(())
 }
 
-/// Groups whose name starts with `small` only have the listener, which contains the revision.
+/// Groups whose name starts with `small` only have the listener, which contains the revision, and its cluster.
 #[expect(clippy::ptr_arg, reason = "the key of a group is a `String`")]
 fn translate(
     revision: &u64,
@@ -75,12 +75,15 @@ fn translate(
     snapshot: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
     snapshot.add(&Listener {
-        name: "ingress".to_owned(),
         stat_prefix: revision.to_string(),
-        ..Listener::default()
+        ..build::tcp_listener("ingress", ([127, 0, 0, 1], 80).into(), "service-0")
     })?;
     if group.starts_with("small") {
         std::thread::sleep(QUERY);
+        snapshot.add(&build::static_cluster(
+            "service-0",
+            [([10, 0, 0, 1], 80).into()],
+        ))?;
         return Ok(());
     }
     for index in 0..RESOURCES {
