@@ -106,8 +106,8 @@ impl Fleet {
         Ok(())
     }
 
-    /// Waits until each Envoy has requested its four types, and has ACKed their latest versions.
-    pub(super) async fn all_acked(&self) -> Result<(), TestError> {
+    /// Waits until each Envoy has requested its four types, has ACKed their latest versions, and no longer counts as reconnecting.
+    pub(super) async fn has_reconnected(&self) -> Result<(), TestError> {
         let has_acked = |node: &Value| {
             node["state"] == "latest" && node.pointer("/streams/0/types/3").is_some()
         };
@@ -116,6 +116,8 @@ impl Fleet {
             let replica = &self.replicas[number % 2];
             replica.json_when(&path, has_acked).await?;
         }
+        // A reconnect ends a second after the last first request. Until then, a move would not wait for its cluster.
+        tokio::time::sleep(Duration::from_secs(2)).await;
         Ok(())
     }
 

@@ -127,22 +127,31 @@ async fn rollback(fleet: &mut Fleet) -> Result<(), TestError> {
         .map(drop)
 }
 
+/// The replicas differ by a patch release, because a move that an Envoy receives after a restart does not wait for its cluster.
 async fn restart_without_source(fleet: &mut Fleet) -> Result<(), TestError> {
     fleet.publish("valid v6").await?;
     fleet.serves(&[0], &["v6"]).await?;
-    fleet.replicas[0]
-        .command(&format!("valid v7 {}", fleet.upstream.address()))
-        .await?;
-    fleet.serves(&[0], &["v7", "v6"]).await?;
-    // The Envoys with v7 reconnect to the disk with v6.
-    fleet.restart(["b", "a"], "at-once").await?;
-    fleet.reports("/restored", "true").await?;
-    fleet.add_envoy("late").await?;
-    fleet.serves(&[0], &["v7", "v6", "v7", "v6", "v6"]).await?;
+    // The program of 0.1.11 has no patch releases.
+    if first_replica().is_none() {
+        fleet.replicas[0]
+            .command(&format!("valid v6.1 {}", fleet.upstream.address()))
+            .await?;
+        fleet.serves(&[0], &["v6.1", "v6"]).await?;
+        // The Envoys with v6.1 reconnect to the disk with v6.
+        fleet.restart(["b", "a"], "at-once").await?;
+        fleet.reports("/restored", "true").await?;
+        fleet.add_envoy("late").await?;
+        fleet
+            .serves(&[0], &["v6.1", "v6", "v6.1", "v6", "v6"])
+            .await?;
+        fleet.publish("valid v6.1").await?;
+        fleet.serves(&[0], &["v6.1"]).await?;
+        fleet.proxies.pop();
+        fleet.reports("/restored", "false").await?;
+        fleet.has_reconnected().await?;
+    }
     fleet.publish("valid v7").await?;
-    fleet.serves(&[0], &["v7"]).await?;
-    fleet.proxies.pop();
-    fleet.reports("/restored", "false").await.map(drop)
+    fleet.serves(&[0], &["v7"]).await
 }
 
 async fn canary_nacks(fleet: &mut Fleet) -> Result<(), TestError> {
@@ -151,7 +160,7 @@ async fn canary_nacks(fleet: &mut Fleet) -> Result<(), TestError> {
     // The first model of a slow replica would overtake the rollout of the next one.
     fleet.reports("/restored", "false").await?;
     // A canary that gets v8 before it has ACKed v7 on its new stream has no fallback, and does not search.
-    fleet.all_acked().await?;
+    fleet.has_reconnected().await?;
     let nacks = fleet.counters("update_rejected").await?;
     fleet.publish_to_both_canaries("invalid v8").await?;
     fleet.reports("/events", "step 1: 2 nodes NACKed").await?;

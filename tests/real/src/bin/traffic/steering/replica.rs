@@ -24,7 +24,7 @@ pub(super) const BAD_HOST: usize = 137;
 /// The response header with the release of a virtual host.
 pub(super) const RELEASE: &str = "x-release";
 
-/// Each release changes all virtual hosts, and moves them to a new cluster.
+/// Each release changes all virtual hosts, and moves them to a new cluster. A patch release, such as `v6.1`, keeps the cluster.
 struct Release {
     name: String,
     upstream: SocketAddr,
@@ -36,11 +36,12 @@ fn translate(
     _: &String,
     out: &mut SnapshotBuilder,
 ) -> Result<(), ResourceError> {
+    let cluster = release.name.split('.').next().unwrap_or_default();
     let hosts = (0..HOSTS).map(|number| {
         // The bad host is equal in all releases, because a change ends its quarantine. Envoy's error does not name it.
         let (value, route) = match release.has_bad_host && number == BAD_HOST {
             true => ("%NO_SUCH_COMMAND%", build::https_redirect("/")),
-            false => (&*release.name, build::prefix_route("/", &release.name)),
+            false => (&*release.name, build::prefix_route("/", cluster)),
         };
         let header = HeaderValue {
             key: RELEASE.to_owned(),
@@ -55,8 +56,8 @@ fn translate(
         host
     });
     out.add(&build::route_configuration(TABLE, hosts))?;
-    out.add(&build::eds_cluster(&release.name))?;
-    out.add(&build::assignment(&release.name, [release.upstream]))?;
+    out.add(&build::eds_cluster(cluster))?;
+    out.add(&build::assignment(cluster, [release.upstream]))?;
     let chain = build::http_filter_chain(&build::http_connection_manager(TABLE));
     out.add(&build::listener(
         INGRESS,
