@@ -34,7 +34,10 @@ fn check_each(workspace: &Workspace, directory: &str) -> Result<()> {
     let mut hack = workspace.cargo(["hack", "check", "--quiet", "--each-feature"]);
     hack.arg("--exclude-all-features");
     for package in &metadata.packages {
-        if package.is_library || package.directory.starts_with("crates/") {
+        let is_library = package.is_library || package.directory.starts_with("crates/");
+        // Such a package compiles only with a version of the Kubernetes API, which `check_adapters` selects.
+        let needs_api_version = package.dependencies.contains("k8s-openapi");
+        if is_library && !needs_api_version {
             hack.args(["--package", &package.name]);
         }
     }
