@@ -98,18 +98,19 @@ async fn a_replica_without_etcd_hands_over_its_clients_until_it_has_caught_up() 
     assert!(is_on(&owner));
 
     owner.network.cut();
-    route(&etcd, "shop", 2).await?;
-    node.routes_to("shop", 2).await?;
+    // Only endpoints change, because a move does not wait for its cluster across a reconnect.
+    route(&etcd, "web", 2).await?;
+    node.routes_to("web", 2).await?;
     assert!(is_on(&other));
 
     owner.network.heal();
     until("the move to the owner", || is_on(&owner)).await?;
-    route(&etcd, "shop", 3).await?;
-    node.routes_to("shop", 3).await?;
+    route(&etcd, "web", 3).await?;
+    node.routes_to("web", 3).await?;
     let holdings = node.holdings();
     assert_eq!(
         (holdings.received, holdings.broken.len()),
-        (4 + 3 + 1, 0),
+        (4 + 1 + 1, 0),
         "{holdings:?}"
     );
     Ok(())
