@@ -46,7 +46,7 @@ awk '/^<!-- .* -->$/ { file = $2; next }
     /^```$/ { if (file) print "END"; file = ""; inside = 0; next }
     inside' "$page" >steps.sh
 if [[ $origin == packages ]]; then
-    sed -i -E '/^cargo add portolan /{s/,/", "/g;s/.* --features (.*)/echo '\''portolan = { version = "0.1", features = ["\1"] }'\'' >>Cargo.toml/}' steps.sh
+    sed -i 's/^cargo add portolan .*/echo '\''portolan = "0.1"'\'' >>Cargo.toml/' steps.sh
 fi
 # shellcheck source=/dev/null
 source steps.sh >"$work/output"
