@@ -1,4 +1,4 @@
-//! Measures a control plane while all of its clients connect at once. `docs/benchmarks.md` has its command.
+//! Measures a control plane while all of its clients connect at once. Run it with `cargo xtask compare storm`.
 
 mod bystander;
 mod row;
