@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan_core::internal::lock;
-use portolan_core::well_known::{CLUSTER, ROUTE};
 use portolan_core::{Generation, Node, Settlement};
 use portolan_testkit::{EnvoyMux, Pair};
 use proptest::prelude::*;
@@ -25,10 +24,6 @@ const FEW_HISTORIES: u32 = 100;
 /// This history of a delta Envoy shows a known limit: the removal of an assignment is NACKed and then lost, its cluster changes, and
 /// the assignment returns unchanged. Envoy still claims that version, so the server does not re-send it.
 const SEED_OF_LOST_REMOVAL: u32 = 2647;
-
-/// In this history, a SotW Envoy NACKs the routes of its static listener, and they are then deleted. It continues to use their earlier
-/// version, so the server keeps their deleted cluster, and the stream does not settle.
-const SEED_OF_KEPT_ROUTES: u32 = 3726;
 
 const LATENCY: Duration = Duration::from_millis(1);
 
@@ -171,12 +166,6 @@ fn check(kind: Kind) {
             );
             continue;
         }
-        if matches!(kind, Kind::StaticListener(EnvoyMux::Legacy)) && seed == SEED_OF_KEPT_ROUTES {
-            assert_eq!(findings.false_acks, Vec::<String>::new());
-            assert_eq!(findings.last_answered, Some(last));
-            run.assert_routes_still_reach("c0");
-            continue;
-        }
         if let Some(fault) = fault(kind, &history, &findings, last) {
             println!("{kind:?}, seed {seed}: {fault}");
             let events = run.pair.take_events();
@@ -267,14 +256,6 @@ impl Run {
         let last = self.oracle.publish(self.pair.now(), self.site.snapshot());
         self.pair.advance(DRAIN * 2 + secs(120));
         last
-    }
-
-    /// The client's own route configuration refers to `cluster`, and the client has that cluster.
-    fn assert_routes_still_reach(&self, cluster: &str) {
-        let client = lock(&self.client);
-        let routes = client.simulated.applied(&ROUTE);
-        assert!(routes["r0"].contains(&format!("to={cluster}")));
-        assert!(client.simulated.applied(&CLUSTER).contains_key(cluster));
     }
 
     fn disturb(&mut self, link: Link) {
