@@ -17,7 +17,7 @@ use crate::references::schema::routing::ROUTE_MATCH;
 use crate::references::schema::{
     self, CHAIN_NAME, Field, Holds, Message, NAMED_CLUSTERS, ROUTE_ACTION_FIELD,
 };
-use crate::references::shares::Shares;
+use crate::references::shares::{Shares, priority_groups_of};
 use crate::wire::{self, Malformed};
 
 /// Deeper messages count as another change. Realistic configurations have about a third of this depth.
@@ -290,7 +290,7 @@ impl Moves {
 
 /// The fields of one message.
 struct Parts<'a> {
-    /// The clusters that the message names itself, or in its `weighted_clusters`.
+    /// The clusters that the message names itself, or in its `weighted_clusters` or priority groups.
     shares: Shares<'a>,
     /// The other values of each field in the schema.
     nested: Vec<Vec<&'a [u8]>>,
@@ -328,6 +328,15 @@ impl<'a> Parts<'a> {
                 }
                 Holds::Message(inner) if inner.name.ends_with(".WeightedCluster") => {
                     parts.shares.add_weighted(value)?;
+                }
+                // The plug-ins of a route configuration are alternatives, so only the one in a route has shares.
+                Holds::Message(inner)
+                    if std::ptr::eq(*inner, &schema::CLUSTER_SPECIFIER_PLUGIN)
+                        && message.forwards()
+                        && let Some(specifier) = priority_groups_of(value)? =>
+                {
+                    let other_fields = parts.shares.add_priority_groups(specifier)?;
+                    parts.rest.extend(other_fields);
                 }
                 _ => parts.nested[position].push(value),
             }

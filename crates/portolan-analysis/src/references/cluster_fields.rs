@@ -56,7 +56,7 @@ impl<'a> Surroundings<'a> {
         is_packed: bool,
     ) -> Result<Self, Malformed> {
         // The override of a filter, or an access log, has clusters with another purpose.
-        self.forwards &= !is_packed;
+        self.forwards &= !is_packed || ptr::eq(message, &schema::PRIORITY_GROUPS);
         if ptr::eq(message, &schema::ROUTE_CONFIGURATION) {
             let number = schema::VALIDATE_CLUSTERS.1;
             let is_set = wire::get_bytes(body, number)?.is_some();

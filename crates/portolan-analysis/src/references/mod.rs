@@ -36,10 +36,10 @@ use crate::wire;
 /// | | secret, soft | an on-demand certificate selector: `prefetch_secret_names`, and the static or default name of its mapper |
 /// | | cluster | the routes of TCP, UDP, Thrift, Redis, Dubbo and generic proxies; all clusters of an inline route configuration |
 /// | | cluster | services without which requests fail: external authorization and processing, JWT keys, OAuth2, remote Wasm and modules. Soft if `failure_mode_allow` or `fail_open` is on |
-/// | | cluster, soft | access logs, tracing, rate limits. Hard if `failure_mode_deny` is on |
+/// | | cluster, soft | the health check filter, access logs, tracing, rate limits. Hard if `failure_mode_deny` is on |
 /// | filter chain | as a chain in a listener | |
-/// | route table | cluster | `cluster`, `weighted_clusters` whatever their weight, [mirrors](Reference::is_mirror) |
-/// | | cluster, soft | cluster specifier plug-ins |
+/// | route table | cluster | `cluster`, `weighted_clusters` whatever their weight, priority groups, the route templates of a module, [mirrors](Reference::is_mirror) |
+/// | | cluster, soft | other cluster specifier plug-ins |
 /// | | cluster | services in the filter configuration of tables, virtual hosts, routes and weighted clusters, as in listeners |
 /// | | virtual host | `vhds`: `<route table>/`, with which all their names begin |
 /// | virtual host | as route table | |

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use portolan_core::internal::field_numbers::any;
 use portolan_core::internal::protobuf;
 use portolan_core::{Name, Reference, Strength};
 
@@ -9,6 +10,9 @@ use crate::references::schema::routing::WEIGHT_OVERRIDES;
 use crate::references::schema::shifts::WEIGHT_DETAILS;
 use crate::references::schema::{self, CLUSTER_WEIGHTS, WEIGHT};
 use crate::wire::{self, Malformed};
+
+/// Holds the attempt among the other fields of a destination. An entry of `weighted_clusters` has no field with this number.
+const ATTEMPT: u32 = 1000;
 
 /// The weight of each destination of a route. A destination is a cluster with the other fields of its entry, which can select a
 /// subset or add a header.
@@ -41,6 +45,35 @@ impl<'a> Shares<'a> {
             self.add(cluster, other_fields, weight_of(entry)?);
         }
         Ok(())
+    }
+
+    /// Adds the clusters of a `PriorityGroupClusterSpecifier`, and returns its other encoded fields. A cluster that serves another
+    /// attempt of a request is another destination.
+    pub(crate) fn add_priority_groups(
+        &mut self,
+        specifier: &'a [u8],
+    ) -> Result<Vec<&'a [u8]>, Malformed> {
+        for (retries, group) in wire::at(specifier, &[schema::GROUPS.1])?
+            .into_iter()
+            .enumerate()
+        {
+            let mut attempt = Vec::new();
+            if retries > 0 {
+                wire::put_bytes(ATTEMPT, &retries.to_le_bytes(), &mut attempt);
+            }
+            for member in wire::at(group, &[schema::GROUP_MEMBERS.1])? {
+                let cluster = wire::get_text(member, schema::WEIGHTED_NAME.1)?;
+                self.add(cluster, attempt.clone(), weight_of(member)?);
+            }
+        }
+        let mut other_fields = Vec::new();
+        for field in protobuf::fields(specifier).encoded() {
+            let (number, _, encoded) = field?;
+            if number != schema::GROUPS.1 {
+                other_fields.push(encoded);
+            }
+        }
+        Ok(other_fields)
     }
 
     /// The same shares, with one destination for the entries that differ only in their headers and host rewrites.
@@ -78,6 +111,18 @@ impl<'a> Shares<'a> {
         }
         larger
     }
+}
+
+/// The `PriorityGroupClusterSpecifier` in a `ClusterSpecifierPlugin`. `None` for another plug-in.
+pub(crate) fn priority_groups_of(plugin: &[u8]) -> Result<Option<&[u8]>, Malformed> {
+    let [config] = wire::at(plugin, &schema::PLUGIN_CONFIG.map(|field| field.1))?[..] else {
+        return Ok(None);
+    };
+    let message = wire::get_text(config, any::TYPE_URL)?.rsplit('/').next();
+    if message != Some(schema::PRIORITY_GROUPS.name) {
+        return Ok(None);
+    }
+    wire::get_bytes(config, any::VALUE)
 }
 
 /// The weight in an entry of `weighted_clusters`: a wrapper in a route, and a number in a TCP proxy. Envoy rejects an entry without one

@@ -7,6 +7,12 @@ edges! {
         hard CLUSTER "c" "ext_authz.grpc_service.envoy_grpc.cluster_name"
     ];
 
+    health_check: EXTENSION_CONFIG r#"typed_config { [@http.health_check.v3.HealthCheck] {
+        cluster_min_healthy_percentages { key: "c" value {} }
+    } }"# => [
+        soft CLUSTER "c" "health_check.cluster_min_healthy_percentages[0].key"
+    ];
+
     ext_authz_over_http: EXTENSION_CONFIG r#"typed_config { [@http.ext_authz.v3.ExtAuthz] { http_service { server_uri { cluster: "c" } } } }"# => [
         hard CLUSTER "c" "ext_authz.http_service.server_uri.cluster"
     ];

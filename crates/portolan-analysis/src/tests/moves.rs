@@ -277,3 +277,35 @@ fn endpoint_stale_after_is_the_lease_of_an_assignment() {
         None
     );
 }
+
+fn priority_groups(clusters: &[&str], rest: &str) -> String {
+    let group = |name| {
+        format!(
+            r#"priority_groups {{ name: "{name}" clusters {{ cluster_name: "{name}" weight {{ value: 1 }} }} }}"#
+        )
+    };
+    let groups = String::from_iter(clusters.iter().map(group));
+    let specifier = "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier";
+    let action = format!(
+        "inline_cluster_specifier_plugin {{ extension {{ typed_config {{ [type.googleapis.com/{specifier}] {{ {groups} {rest} }} }} }} }}"
+    );
+    host("a", &[&route("/", &action)])
+}
+
+#[test]
+fn a_change_of_priority_groups_is_a_move() {
+    let plain = host("a", &[&route("/", r#"cluster: "pool""#)]);
+    let both = priority_groups(&["pool", "old"], "");
+    for (before, after, expected) in [
+        (&plain, priority_groups(&["pool", "new"], ""), "pool > new"),
+        (&both, priority_groups(&["pool", "new"], ""), "old > new"),
+        (&both, priority_groups(&["new", "old"], ""), "pool > new"),
+    ] {
+        assert_eq!(moves(&ROUTE, before, &after), [expected]);
+        assert!(between(&ROUTE, before, &after).shifts[0].is_move);
+    }
+    let swapped = priority_groups(&["old", "pool"], "");
+    assert_eq!(moves(&ROUTE, &both, &swapped), ["old pool > old pool"]);
+    let by_header = priority_groups(&["pool", "old"], r#"header_name: "x-seed""#);
+    assert_eq!(moves(&ROUTE, &both, &by_header), ["other"]);
+}

@@ -38,6 +38,22 @@ edges! {
         soft CLUSTER "c" "virtual_hosts[0].routes[0].route.inline_cluster_specifier_plugin.extension.matcher_cluster_specifier.cluster_matcher.matcher_list.matchers[0].on_match.action.cluster_action.cluster"
     ];
 
+    priority_groups: ROUTE r#"virtual_hosts { routes { route { inline_cluster_specifier_plugin { extension { typed_config {
+        [type.googleapis.com/envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier] {
+            priority_groups {} priority_groups { clusters { cluster_name: "c" } }
+        }
+    } } } } } }"# => [
+        hard CLUSTER "c" "virtual_hosts[0].routes[0].route.inline_cluster_specifier_plugin.extension.priority_group_cluster_specifier.priority_groups[1].clusters[0].cluster_name"
+    ];
+
+    route_template_of_a_module: ROUTE r#"route_specifiers { typed_config {
+        [type.googleapis.com/envoy.extensions.router.route_specifiers.dynamic_modules.v3.DynamicModuleRouteSpecifier] {
+            route_templates { route { route { cluster: "c" } } }
+        }
+    } }"# => [
+        hard CLUSTER "c" "route_specifiers[0].dynamic_module_route_specifier.route_templates[0].route.route.cluster"
+    ];
+
     routes_in_a_match_tree: ROUTE r#"virtual_hosts { matcher { matcher_tree { prefix_match_map { map { key: "/a" value { action { name: "route" typed_config {
         [type.googleapis.com/envoy.config.route.v3.Route] { route { cluster: "c" } }
     } } } } } } } }"# => [

@@ -4,7 +4,7 @@ use portolan_core::well_known::{ENDPOINT, LISTENER, LOCALITY_ENDPOINT};
 use portolan_core::{Strength, TypeUrl};
 
 use super::listener::HTTP_FILTER;
-use super::matching::{EXTENSION_SOURCE, MATCHER};
+use super::matching::{EXTENSION_SOURCE, MATCHER, TYPED_EXTENSION_CONFIG};
 use super::route::REQUEST_MIRROR_POLICY;
 use super::tls::TRANSPORT_SOCKET;
 use super::{
@@ -29,6 +29,7 @@ pub(super) static CLUSTER: Message = Message {
         one("transport_socket_matcher", 59, &MATCHER),
         any_by_key("typed_extension_protocol_options", 36),
         many("filters", 40, &FILTER),
+        one("upstream_config", 48, &TYPED_EXTENSION_CONFIG),
     ],
     discovers: Some(
         Discovers::new(

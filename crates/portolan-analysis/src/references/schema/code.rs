@@ -1,6 +1,6 @@
 //! Extensions with code from a remote server: Wasm and dynamic modules.
 
-use super::route::REQUEST_MIRROR_POLICY;
+use super::route::{REQUEST_MIRROR_POLICY, ROUTE};
 use super::services::HTTP_URI;
 use super::{At, Field, Holds, Message, field, many, one, repeated};
 
@@ -16,6 +16,7 @@ pub(super) const IN_ANY: &[&Message] = &[
     &module("envoy.extensions.filters.network.dynamic_modules.v3.DynamicModuleNetworkFilter"),
     &module("envoy.extensions.filters.udp.dynamic_modules.v3.DynamicModuleUdpListenerFilter"),
     &CLUSTER_SPECIFIER,
+    &ROUTE_SPECIFIER,
     &module("envoy.extensions.tracers.dynamic_modules.v3.DynamicModuleTracer"),
     &module("envoy.extensions.transport_sockets.dynamic_modules.v3.DynamicModuleTransportSocket"),
     &module("envoy.extensions.upstreams.http.dynamic_modules.v3.Config"),
@@ -55,6 +56,28 @@ static CLUSTER_SPECIFIER: Message = Message {
 static ROUTE_ACTION_OVERRIDE: Message = Message {
     name: "envoy.extensions.router.cluster_specifiers.dynamic_modules.v3.RouteActionOverride",
     fields: &[many("request_mirror_policies", 3, &REQUEST_MIRROR_POLICY)],
+    discovers: None,
+};
+
+static ROUTE_SPECIFIER: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.DynamicModuleRouteSpecifier",
+    fields: &[
+        one("dynamic_module_config", 1, &MODULE),
+        many("route_templates", 5, &ROUTE_TEMPLATE),
+        many("route_overrides", 6, &ROUTE_OVERRIDE),
+    ],
+    discovers: None,
+};
+
+static ROUTE_TEMPLATE: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteTemplate",
+    fields: &[one("route", 2, &ROUTE)],
+    discovers: None,
+};
+
+static ROUTE_OVERRIDE: Message = Message {
+    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteOverride",
+    fields: &[many("request_mirror_policies", 4, &REQUEST_MIRROR_POLICY)],
     discovers: None,
 };
 

@@ -23,6 +23,7 @@ pub(super) const IN_ANY: &[&Message] = &[
     &GCP_AUTHENTICATION,
     &CACHE,
     &MCP_ROUTER,
+    &HEALTH_CHECK,
 ];
 
 static ROUTER: Message = Message {
@@ -211,5 +212,18 @@ static MCP_BACKEND: Message = Message {
 static MCP_CLUSTER: Message = Message {
     name: "envoy.extensions.filters.http.mcp_router.v3.McpRouter.McpCluster",
     fields: &[needs_cluster("cluster", 1)],
+    discovers: None,
+};
+
+static HEALTH_CHECK: Message = Message {
+    name: "envoy.extensions.filters.http.health_check.v3.HealthCheck",
+    fields: &[many("cluster_min_healthy_percentages", 4, &WATCHED_CLUSTER)],
+    discovers: None,
+};
+
+/// Soft, because only the proxy's own health depends on the cluster, which is often in the bootstrap.
+static WATCHED_CLUSTER: Message = Message {
+    name: "envoy.extensions.filters.http.health_check.v3.HealthCheck.ClusterMinHealthyPercentagesEntry",
+    fields: &[uses_cluster("key", 1)],
     discovers: None,
 };

@@ -2,12 +2,14 @@
 //!
 //! `tests.rs` compares each entry with the schema of `portolan-types`.
 //!
-//! The reader follows the table to a depth of 64, and skips all other fields. The test fails if a listed message gets a field that
-//! could contain a reference.
+//! The reader follows the table to a depth of 64, and skips all other fields. `coverage_tests.rs` fails if the schema gets a
+//! field for a cluster or secret that is neither in the table nor listed as ignored.
 
 pub(crate) mod chain_match;
 mod cluster;
 mod code;
+#[cfg(test)]
+mod coverage_tests;
 mod filters;
 mod listener;
 mod matching;
@@ -201,8 +203,9 @@ pub(crate) use cluster::ENDPOINT_LIST;
 pub(crate) use listener::{FILTER_CHAIN as CHAIN, TCP_PROXY};
 pub(crate) use matching::MATCHER;
 pub(crate) use route::{
-    CLUSTER_WEIGHT, REQUEST_MIRROR_POLICY, ROUTE as ROUTE_ENTRY, ROUTE_ACTION, ROUTE_CONFIGURATION,
-    VIRTUAL_HOST as HOST,
+    CLUSTER_SPECIFIER_PLUGIN, CLUSTER_WEIGHT, GROUP_MEMBERS, GROUPS, PLUGIN_CONFIG,
+    PRIORITY_GROUPS, REQUEST_MIRROR_POLICY, ROUTE as ROUTE_ENTRY, ROUTE_ACTION,
+    ROUTE_CONFIGURATION, VIRTUAL_HOST as HOST,
 };
 pub(crate) use services::NAMED_SERVER;
 pub(crate) use tls::ON_DEMAND_SELECTOR;

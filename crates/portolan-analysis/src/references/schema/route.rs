@@ -15,6 +15,7 @@ pub(crate) static ROUTE_CONFIGURATION: Message = Message {
         many("cluster_specifier_plugins", 12, &CLUSTER_SPECIFIER_PLUGIN),
         many("request_mirror_policies", 13, &REQUEST_MIRROR_POLICY),
         any_by_key("typed_per_filter_config", 16),
+        many("route_specifiers", 19, &TYPED_EXTENSION_CONFIG),
     ],
     // The names of all virtual hosts start with the name of the route configuration.
     discovers: Some(
@@ -48,6 +49,7 @@ pub(crate) static VIRTUAL_HOST: Message = Message {
         one("matcher", 21, &MATCHER),
         many("request_mirror_policies", 22, &REQUEST_MIRROR_POLICY),
         any_by_key("typed_per_filter_config", 15),
+        many("route_specifiers", 26, &TYPED_EXTENSION_CONFIG),
     ],
     discovers: None,
 };
@@ -60,6 +62,7 @@ pub(super) const IN_ANY: &[&Message] = &[
     &LUA_CLUSTER_SPECIFIER,
     &MATCHER_CLUSTER_SPECIFIER,
     &CLUSTER_ACTION,
+    &PRIORITY_GROUPS,
 ];
 
 pub(crate) static ROUTE: Message = Message {
@@ -67,6 +70,7 @@ pub(crate) static ROUTE: Message = Message {
     fields: &[
         one("route", 2, &ROUTE_ACTION),
         any_by_key("typed_per_filter_config", 13),
+        many("route_specifiers", 21, &TYPED_EXTENSION_CONFIG),
     ],
     discovers: None,
 };
@@ -114,7 +118,7 @@ pub(crate) static REQUEST_MIRROR_POLICY: Message = Message {
     discovers: None,
 };
 
-static CLUSTER_SPECIFIER_PLUGIN: Message = Message {
+pub(crate) static CLUSTER_SPECIFIER_PLUGIN: Message = Message {
     name: "envoy.config.route.v3.ClusterSpecifierPlugin",
     fields: &[one("extension", 1, &TYPED_EXTENSION_CONFIG)],
     discovers: None,
@@ -137,6 +141,32 @@ static CLUSTER_ACTION: Message = Message {
     fields: &[uses_cluster("cluster", 1)],
     discovers: None,
 };
+
+/// Sends each attempt of a request to the next group. Envoy validates these clusters like those of `weighted_clusters`.
+pub(crate) static PRIORITY_GROUPS: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier",
+    fields: &[many(GROUPS.0, GROUPS.1, &PRIORITY_GROUP)],
+    discovers: None,
+};
+
+static PRIORITY_GROUP: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroup",
+    fields: &[many(GROUP_MEMBERS.0, GROUP_MEMBERS.1, &GROUP_MEMBER)],
+    discovers: None,
+};
+
+/// Its fields have the same numbers as the name and the weight of a [`CLUSTER_WEIGHT`].
+static GROUP_MEMBER: Message = Message {
+    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.ClusterWeight",
+    fields: &[needs_cluster("cluster_name", 1)],
+    discovers: None,
+};
+
+pub(crate) const GROUPS: At = At("priority_groups", 1);
+pub(crate) const GROUP_MEMBERS: At = At("clusters", 2);
+
+/// The path from a `ClusterSpecifierPlugin` to its `Any`.
+pub(crate) const PLUGIN_CONFIG: [At; 2] = [At("extension", 1), At("typed_config", 2)];
 
 /// The configuration of a filter for a route, and whether it is enabled.
 static FILTER_CONFIG: Message = Message {
