@@ -7,7 +7,7 @@ use portolan_types::envoy::config::cluster::v3::cluster::common_lb_config::{
     LocalityConfigSpecifier, LocalityWeightedLbConfig,
 };
 use portolan_types::envoy::config::cluster::v3::cluster::{
-    ClusterDiscoveryType, CustomClusterType, DiscoveryType, DnsLookupFamily, EdsClusterConfig, LbPolicy,
+    ClusterDiscoveryType, ClusterProtocolSelection, CustomClusterType, DiscoveryType, DnsLookupFamily, EdsClusterConfig, LbPolicy,
 };
 use portolan_types::envoy::config::cluster::v3::load_balancing_policy::Policy;
 use portolan_types::envoy::config::cluster::v3::{Cluster, LoadBalancingPolicy, OutlierDetection};
@@ -18,22 +18,27 @@ use portolan_types::envoy::config::core::v3::{
     TypedExtensionConfig,
 };
 use portolan_types::envoy::extensions::clusters::aggregate::v3::ClusterConfig;
+use portolan_types::envoy::extensions::filters::network::http_connection_manager::v3::HttpFilter;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
 use portolan_types::envoy::extensions::upstreams::http::v3::HttpProtocolOptions;
 use portolan_types::envoy::extensions::upstreams::http::v3::http_protocol_options::explicit_http_config::ProtocolConfig;
 use portolan_types::envoy::extensions::upstreams::http::v3::http_protocol_options::{
-    ExplicitHttpConfig, UpstreamProtocolOptions,
+    ExplicitHttpConfig, UpstreamProtocolOptions, UseDownstreamHttpConfig,
 };
 use prost::Message as _;
 
 use super::duration::duration;
-use super::health::follow_http2;
+use super::health::{follow_http2, offer_http2_in_grpc_checks};
 use super::proxy_protocol::{ProxyProtocolVersion, behind_header, keeping_header};
 use super::tls::tls_socket;
-use super::{address, ads, config_source, edge, endpoint, grpc_authority, health_host};
+use super::{
+    address, ads, config_source, credentials, edge, endpoint, grpc_authority, health_host,
+};
 
 /// The key of the HTTP options in `typed_extension_protocol_options`.
 pub(super) const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+
+const DNS_CLUSTER: &str = "/envoy.extensions.clusters.dns.v3.DnsCluster";
 
 /// An EDS cluster. Its endpoints are the [`assignment`](super::assignment) of the same name.
 #[must_use]
@@ -75,6 +80,9 @@ pub fn strict_dns_cluster(name: impl Into<String>, host: impl Into<String>, port
 }
 
 /// An aggregate cluster: sends requests to the first of its members that has healthy endpoints.
+///
+/// Envoy does not run the upstream filters of a member. For members with [credentials](ClusterExt::with_credential), or to
+/// retry a failed request at the next member, use a [`failover`](super::failover()).
 ///
 /// gRPC clients NACK its load balancing policy. Give them a [`grpc_aggregate_cluster`].
 #[must_use]
@@ -171,10 +179,24 @@ pub trait ClusterExt: Sized {
     #[doc(alias = "transport_socket")]
     fn with_tls(self, tls: &UpstreamTlsContext) -> Self;
 
+    /// Sets `header` of each request to the value of a [`generic_secret`](super::generic_secret), such as `Bearer` and a key.
+    ///
+    /// The backend receives neither the client's value of that header, nor its `authorization` or `x-api-key`. Call it once for
+    /// each header. The cluster warms until Envoy has the secret, and Envoy responds with 401 while the secret is missing or empty.
+    ///
+    /// An access log that prints `header` shows the secret. Health checks and TCP proxies do not send it, and neither does an
+    /// [`aggregate_cluster`] of this cluster. gRPC clients ignore it.
+    #[must_use]
+    #[doc(alias = "credential_injector")]
+    fn with_credential(self, header: impl AsRef<str>, secret: impl Into<String>) -> Self;
+
     /// Adds a health check, such as [`http_health_check`](super::http_health_check). gRPC clients ignore it.
     ///
     /// Envoy drops an endpoint as soon as you remove it from the assignment, because another service may take over its address. To
-    /// keep it for as long as it passes the check, set the cluster's `ignore_health_on_host_removal` to `false` afterwards.
+    /// keep it for as long as it passes the check, set the cluster's `ignore_health_on_host_removal` to `false` afterwards. A DNS
+    /// cluster keeps such an endpoint by default, so that it survives an empty DNS answer.
+    ///
+    /// Through TLS, a gRPC check offers `h2`, unless the check or the TLS context lists its own protocols.
     #[must_use]
     #[doc(alias = "health_checks")]
     fn with_health_check(self, check: HealthCheck) -> Self;
@@ -270,7 +292,14 @@ impl ClusterExt for Cluster {
     fn with_tls(mut self, tls: &UpstreamTlsContext) -> Self {
         let present = self.transport_socket.as_ref();
         self.transport_socket = Some(keeping_header(present, tls_socket(tls)));
+        offer_http2_in_grpc_checks(&mut self);
         self
+    }
+
+    fn with_credential(self, header: impl AsRef<str>, secret: impl Into<String>) -> Self {
+        with_upstream_filters(self, |filters| {
+            credentials::inject(filters, header.as_ref(), secret.into())
+        })
     }
 
     fn with_health_check(mut self, mut check: HealthCheck) -> Self {
@@ -286,8 +315,11 @@ impl ClusterExt for Cluster {
         if http2_options(&self).is_some() {
             follow_http2(&mut check);
         }
-        self.ignore_health_on_host_removal = true;
+        if !uses_dns(&self) {
+            self.ignore_health_on_host_removal = true;
+        }
         self.health_checks.push(check);
+        offer_http2_in_grpc_checks(&mut self);
         self
     }
 
@@ -395,7 +427,66 @@ pub(super) fn http2_options(cluster: &Cluster) -> Option<Http2ProtocolOptions> {
     }
 }
 
-fn http_options(cluster: &Cluster) -> Option<HttpProtocolOptions> {
+/// Changes the upstream HTTP filters. The other HTTP options remain, so setters apply in any order.
+pub(super) fn with_upstream_filters(
+    mut cluster: Cluster,
+    change: impl FnOnce(&mut Vec<HttpFilter>),
+) -> Cluster {
+    let mut options = http_options(&cluster).unwrap_or_else(|| legacy_options(&cluster));
+    change(&mut options.http_filters);
+    let all = &mut cluster.typed_extension_protocol_options;
+    all.insert(HTTP_OPTIONS.to_owned(), Any::pack(&options));
+    cluster
+}
+
+/// The typed form of a cluster's older HTTP fields, which Envoy ignores beside typed options.
+#[expect(
+    deprecated,
+    reason = "a cluster that the user has built can have these fields"
+)]
+fn legacy_options(cluster: &Cluster) -> HttpProtocolOptions {
+    let http1 = cluster.http_protocol_options.clone();
+    let http2 = cluster.http2_protocol_options.clone();
+    let versions =
+        if cluster.protocol_selection == ClusterProtocolSelection::UseDownstreamProtocol as i32 {
+            UpstreamProtocolOptions::UseDownstreamProtocolConfig(UseDownstreamHttpConfig {
+                http_protocol_options: http1,
+                http2_protocol_options: http2,
+                ..UseDownstreamHttpConfig::default()
+            })
+        } else {
+            let version = match http2 {
+                Some(http2) => ProtocolConfig::Http2ProtocolOptions(http2),
+                None => ProtocolConfig::HttpProtocolOptions(http1.unwrap_or_default()),
+            };
+            UpstreamProtocolOptions::ExplicitHttpConfig(ExplicitHttpConfig {
+                protocol_config: Some(version),
+            })
+        };
+    HttpProtocolOptions {
+        common_http_protocol_options: cluster.common_http_protocol_options.clone(),
+        upstream_http_protocol_options: cluster.upstream_http_protocol_options.clone(),
+        upstream_protocol_options: Some(versions),
+        ..HttpProtocolOptions::default()
+    }
+}
+
+fn uses_dns(cluster: &Cluster) -> bool {
+    match &cluster.cluster_discovery_type {
+        Some(ClusterDiscoveryType::Type(discovery)) => [
+            DiscoveryType::StrictDns as i32,
+            DiscoveryType::LogicalDns as i32,
+        ]
+        .contains(discovery),
+        Some(ClusterDiscoveryType::ClusterType(custom)) => {
+            let config = custom.typed_config.as_ref();
+            config.is_some_and(|config| config.type_url.ends_with(DNS_CLUSTER))
+        }
+        _ => false,
+    }
+}
+
+pub(super) fn http_options(cluster: &Cluster) -> Option<HttpProtocolOptions> {
     let options = cluster.typed_extension_protocol_options.get(HTTP_OPTIONS)?;
     options.unpack().ok()
 }
@@ -428,5 +519,33 @@ mod tests {
         let second = Duration::from_secs(1);
         let cluster = eds_cluster("web").with_keepalive(second, second);
         assert_eq!(cluster.clone().with_http2(), cluster);
+    }
+
+    #[test]
+    fn a_credential_and_http2_apply_in_any_order() {
+        let web = || eds_cluster("web");
+        assert_eq!(
+            web().with_http2().with_credential("x-key", "key"),
+            web().with_credential("x-key", "key").with_http2()
+        );
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "the test is about such a field")]
+    fn a_credential_keeps_the_http2_of_the_older_field() {
+        let mut cluster = eds_cluster("web");
+        cluster.http2_protocol_options = Some(Http2ProtocolOptions::default());
+        assert!(http2_options(&cluster.with_credential("x-key", "key")).is_some());
+    }
+
+    #[test]
+    fn only_a_dns_cluster_keeps_removed_endpoints_that_pass_their_check() {
+        let drops = |cluster: Cluster| {
+            let checked = cluster.with_health_check(crate::build::tcp_health_check());
+            checked.ignore_health_on_host_removal
+        };
+        assert!(drops(eds_cluster("web")));
+        assert!(!drops(strict_dns_cluster("web", "web.example", 80)));
+        assert!(!drops(of_type("web", DiscoveryType::LogicalDns)));
     }
 }

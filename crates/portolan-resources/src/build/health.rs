@@ -1,14 +1,16 @@
 use std::time::Duration;
 
-use portolan_types::envoy::config::cluster::v3::OutlierDetection;
+use portolan_types::envoy::config::cluster::v3::{Cluster, OutlierDetection};
 use portolan_types::envoy::config::core::v3::HealthCheck;
 use portolan_types::envoy::config::core::v3::health_check::{
     GrpcHealthCheck, HealthChecker, HttpHealthCheck, TcpHealthCheck, TlsOptions,
 };
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::UpstreamTlsContext;
 use portolan_types::envoy::r#type::v3::CodecClientType;
 
 use super::InvalidSetting;
 use super::duration::duration;
+use super::proxy_protocol::config_behind_header;
 
 /// Requests `path` from each endpoint. The endpoint is healthy if it responds with 200.
 ///
@@ -55,8 +57,8 @@ pub fn outlier_detection(consecutive_5xx: u32) -> OutlierDetection {
 /// also `NOT_FOUND`, so choose a percentage above the usual share of such errors.
 ///
 /// Each client counts its own calls, for 10 s at a time. It judges the endpoints that got at least ten calls, if the cluster has
-/// two or more of them. It ejects an endpoint for 30 s, then longer each time, and stops once 10 % of the endpoints are ejected. So a
-/// small cluster loses only one. The fields of the result change these numbers.
+/// two or more of them. It ejects an endpoint for 30 s, then longer each time, and stops once half of the endpoints are ejected.
+/// The fields of the result change these numbers.
 ///
 /// Envoy obeys the percentage too, for responses with a status of 500 or more. It also ejects an endpoint after five such responses
 /// in a row.
@@ -80,6 +82,8 @@ pub fn grpc_outlier_detection(failure_percent: u32) -> Result<OutlierDetection, 
         failure_percentage_request_volume: Some(10),
         // This other rule is on by default, and would eject endpoints below the percentage.
         enforcing_success_rate: Some(0),
+        // A client ejects no endpoint that would exceed this share (gRFC A50), so the default of 10 needs ten endpoints.
+        max_ejection_percent: Some(50),
         always_eject_one_host: Some(true),
         ..OutlierDetection::default()
     })
@@ -164,6 +168,43 @@ pub(super) fn follow_http2(check: &mut HealthCheck) {
     }
 }
 
+/// Envoy offers `h2` by default for requests, but not for checks, and a gRPC server closes a TLS connection without it. A check's
+/// list replaces that of the TLS context, so a context with its own list needs none.
+pub(super) fn offer_http2_in_grpc_checks(cluster: &mut Cluster) {
+    let is_silent = |check: &HealthCheck| {
+        matches!(
+            check.health_checker,
+            Some(HealthChecker::GrpcHealthCheck(_))
+        ) && check.tls_options.is_none()
+    };
+    if !cluster.health_checks.iter().any(is_silent) || !has_tls_without_alpn(cluster) {
+        return;
+    }
+    for check in &mut cluster.health_checks {
+        if is_silent(check) {
+            check.tls_options = Some(offering("h2"));
+        }
+    }
+}
+
+fn has_tls_without_alpn(cluster: &Cluster) -> bool {
+    let matched = cluster
+        .transport_socket_matches
+        .iter()
+        .flat_map(|entry| &entry.transport_socket);
+    let configs = cluster
+        .transport_socket
+        .iter()
+        .chain(matched)
+        .filter_map(config_behind_header);
+    configs
+        .filter_map(|config| config.unpack::<UpstreamTlsContext>().ok())
+        .any(|tls| {
+            tls.common_tls_context
+                .is_none_or(|common| common.alpn_protocols.is_empty())
+        })
+}
+
 fn offering(protocol: &str) -> TlsOptions {
     TlsOptions {
         alpn_protocols: vec![protocol.to_owned()],
@@ -183,10 +224,38 @@ fn of(checker: HealthChecker) -> HealthCheck {
 
 #[cfg(test)]
 mod tests {
-    use portolan_types::envoy::config::cluster::v3::Cluster;
-
     use super::*;
-    use crate::build::{ClusterExt as _, eds_cluster};
+    use crate::build::all_setters::*;
+    use crate::build::{eds_cluster, upstream_tls};
+
+    #[test]
+    fn a_grpc_check_offers_http2_through_tls_without_its_own_protocols() {
+        let web = || eds_cluster("web").with_proxy_protocol(ProxyProtocolVersion::V2);
+        let tls = upstream_tls("web.example", "ca");
+        for (tls, offered) in [
+            (tls.clone(), Some(offering("h2"))),
+            (tls.with_alpn(["mesh-h2"]), None),
+        ] {
+            let cluster = web().with_tls(&tls).with_health_check(grpc_health_check());
+            assert_eq!(
+                cluster,
+                web().with_health_check(grpc_health_check()).with_tls(&tls)
+            );
+            assert_eq!(cluster.health_checks[0].tls_options, offered);
+        }
+        assert_eq!(
+            web().with_health_check(grpc_health_check()).health_checks,
+            [grpc_health_check()]
+        );
+    }
+
+    #[test]
+    fn a_grpc_client_may_eject_one_of_two_endpoints() {
+        assert_eq!(
+            grpc_outlier_detection(30).unwrap().max_ejection_percent,
+            Some(50)
+        );
+    }
 
     #[test]
     fn a_failure_percentage_is_from_1_to_99() {

@@ -48,6 +48,8 @@
 mod access_log;
 mod address;
 mod address_rules;
+#[cfg(feature = "http-filters")]
+mod api_keys;
 mod bootstrap;
 mod client_address;
 mod cluster;
@@ -55,6 +57,7 @@ mod compression;
 mod config_source;
 mod connection_manager;
 mod cors;
+mod credentials;
 mod duration;
 mod edge;
 mod endpoint;
@@ -65,6 +68,7 @@ mod ext_authz;
 #[cfg(feature = "http-filters")]
 mod ext_proc;
 mod extension;
+mod failover;
 mod format;
 mod global_rate_limit;
 mod grpc_authority;
@@ -100,6 +104,8 @@ mod vhds;
 
 pub use access_log::{FileAccessLogExt, file_access_log, grpc_access_log};
 pub use address::socket_address;
+#[cfg(feature = "http-filters")]
+pub use api_keys::{api_key_auth, api_keys};
 pub use bootstrap::{BootstrapExt, bootstrap, node};
 #[doc(hidden)]
 pub use bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
@@ -121,6 +127,7 @@ pub use ext_authz::{ExtAuthzExt, ext_authz, ext_authz_context, http_ext_authz, r
 #[cfg(feature = "http-filters")]
 pub use ext_proc::ext_proc;
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
+pub use failover::{Failover, failover};
 pub use format::Format;
 pub use global_rate_limit::{global_rate_limit, limit_by_address, limit_by_header, limit_by_value};
 pub use health::{
@@ -146,7 +153,7 @@ pub use route::{
 };
 pub use route_scope::{LiteralHeadersExt, RouteScopeExt};
 pub use route_setters::HttpRouteExt;
-pub use secret::{tls_certificate, trusted_ca, watched_tls_certificate};
+pub use secret::{generic_secret, tls_certificate, trusted_ca, watched_tls_certificate};
 pub use shared_host::{SharedVirtualHost, route_configuration_from};
 pub use tcp_proxy::{tcp_proxy, weighted_tcp_proxy};
 pub use tls::{

@@ -2,8 +2,11 @@
 //!
 //! Each feature compiles a whole family of messages, which a program with one UDP listener should not pay for.
 
-use portolan_types::envoy::config::core::v3::{GrpcService, ProxyProtocolConfig, TransportSocket};
+use portolan_types::envoy::config::core::v3::{
+    GrpcService, HeaderValueOption, ProxyProtocolConfig, TransportSocket, TypedExtensionConfig,
+};
 use portolan_types::envoy::config::rbac::v3::Rbac as Rules;
+use portolan_types::envoy::extensions::transport_sockets::tls::v3::SdsSecretConfig;
 use portolan_types::xds::r#type::matcher::v3::Matcher;
 use prost::{Message, Name};
 
@@ -59,6 +62,79 @@ pub(super) struct UdpRoute {
     pub(super) cluster: String,
 }
 
+#[derive(Clone, Message)]
+pub(super) struct CredentialInjector {
+    #[prost(bool, tag = "1")]
+    pub(super) overwrite: bool,
+    #[prost(message, optional, tag = "3")]
+    pub(super) credential: Option<TypedExtensionConfig>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct GenericCredential {
+    #[prost(message, optional, tag = "1")]
+    pub(super) credential: Option<SdsSecretConfig>,
+    #[prost(string, tag = "2")]
+    pub(super) header: String,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct HeaderMutationFilter {
+    #[prost(message, optional, tag = "1")]
+    pub(super) mutations: Option<Mutations>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct Mutations {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) request_mutations: Vec<HeaderMutation>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct HeaderMutation {
+    #[prost(string, tag = "1")]
+    pub(super) remove: String,
+    #[prost(message, optional, tag = "2")]
+    pub(super) append: Option<HeaderValueOption>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct UpstreamCodec {}
+
+#[derive(Clone, Message)]
+pub(super) struct CompositeCluster {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) clusters: Vec<CompositeMember>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct CompositeMember {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct PriorityGroups {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) priority_groups: Vec<PriorityGroup>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct PriorityGroup {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) clusters: Vec<GroupMember>,
+}
+
+#[derive(Clone, Message)]
+pub(super) struct GroupMember {
+    #[prost(string, tag = "1")]
+    pub(super) cluster_name: String,
+    #[prost(message, optional, tag = "2")]
+    pub(super) weight: Option<u32>,
+}
+
 macro_rules! names {
     ($($message:ty = $package:literal $name:literal;)*) => {$(
         impl Name for $message {
@@ -73,6 +149,12 @@ macro_rules! names {
 }
 
 names! {
+    CompositeCluster = "envoy.extensions.clusters.composite.v3" "ClusterConfig";
+    CredentialInjector = "envoy.extensions.filters.http.credential_injector.v3" "CredentialInjector";
+    GenericCredential = "envoy.extensions.http.injected_credentials.generic.v3" "Generic";
+    HeaderMutationFilter = "envoy.extensions.filters.http.header_mutation.v3" "HeaderMutation";
+    PriorityGroups = "envoy.extensions.router.cluster_specifiers.priority_group.v3" "PriorityGroupClusterSpecifier";
+    UpstreamCodec = "envoy.extensions.filters.http.upstream_codec.v3" "UpstreamCodec";
     HttpGrpcAccessLog = "envoy.extensions.access_loggers.grpc.v3" "HttpGrpcAccessLogConfig";
     NetworkRbac = "envoy.extensions.filters.network.rbac.v3" "RBAC";
     ProxyProtocolFilter = "envoy.extensions.filters.listener.proxy_protocol.v3" "ProxyProtocol";

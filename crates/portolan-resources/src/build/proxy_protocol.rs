@@ -86,6 +86,16 @@ pub(super) fn keeping_header(
     packed(&wrapper)
 }
 
+/// The configuration of a cluster's socket, or of the socket behind its PROXY header.
+pub(super) fn config_behind_header(outer: &TransportSocket) -> Option<Any> {
+    let inner = match as_wrapper(outer) {
+        Some(wrapper) => wrapper.transport_socket?,
+        None => outer.clone(),
+    };
+    let socket::ConfigType::TypedConfig(config) = inner.config_type?;
+    Some(config)
+}
+
 fn as_wrapper(candidate: &TransportSocket) -> Option<ProxyProtocolTransport> {
     let socket::ConfigType::TypedConfig(config) = candidate.config_type.as_ref()?;
     config.unpack().ok()

@@ -184,7 +184,8 @@ pub trait HttpRouteExt: Sized {
     #[must_use]
     fn with_max_stream_duration(self, limit: Duration) -> Self;
 
-    /// Retries failed requests, see [`retry_policy`](super::retry_policy).
+    /// Retries failed requests, see [`retry_policy`](super::retry_policy). The retries of a [`failover`](super::failover()) still go to
+    /// the next backend.
     #[must_use]
     #[doc(alias = "retry_policy")]
     fn with_retries(self, policy: RetryPolicy) -> Self;
@@ -356,8 +357,14 @@ impl HttpRouteExt for Route {
         })
     }
 
-    fn with_retries(self, policy: RetryPolicy) -> Self {
-        forwarding(self, |action| action.retry_policy = Some(policy))
+    fn with_retries(self, mut policy: RetryPolicy) -> Self {
+        forwarding(self, |action| {
+            // A failover would otherwise retry its first backend.
+            let previous = action.retry_policy.as_ref();
+            policy.refresh_cluster_on_retry |=
+                previous.is_some_and(|previous| previous.refresh_cluster_on_retry);
+            action.retry_policy = Some(policy);
+        })
     }
 
     #[expect(

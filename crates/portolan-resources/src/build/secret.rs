@@ -3,7 +3,7 @@ use portolan_types::envoy::config::core::v3::data_source::Specifier;
 use portolan_types::envoy::config::core::v3::{DataSource, WatchedDirectory};
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::secret::Type;
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
-    CertificateValidationContext, Secret, TlsCertificate,
+    CertificateValidationContext, GenericSecret, Secret, TlsCertificate,
 };
 
 /// A TLS certificate: the certificate chain and its private key, both in PEM format.
@@ -55,6 +55,21 @@ pub fn trusted_ca(name: impl Into<String>, certificates: impl Into<Bytes>) -> Se
         r#type: Some(Type::ValidationContext(CertificateValidationContext {
             trusted_ca: inline(certificates),
             ..CertificateValidationContext::default()
+        })),
+    }
+}
+
+/// A secret with any value, such as the key that a cluster sends [to its backend](super::ClusterExt::with_credential).
+///
+/// A new value replaces the old one in the proxy, and changes no listener, cluster or connection. The fleet page, logs, diffs and
+/// golden files hide the value, and a store omits it unless it stores secrets.
+#[must_use]
+pub fn generic_secret(name: impl Into<String>, value: impl Into<Bytes>) -> Secret {
+    Secret {
+        name: name.into(),
+        r#type: Some(Type::GenericSecret(GenericSecret {
+            secret: inline(value),
+            ..GenericSecret::default()
         })),
     }
 }
