@@ -77,7 +77,7 @@ pub(crate) fn blocks(pem: &[u8]) -> Vec<Block> {
     let mut lines = pem
         .trim_start_matches('\u{feff}')
         .lines()
-        .map(str::trim_end)
+        .map(|line| line.trim_end_matches(is_ignored_at_line_end))
         .peekable();
     let mut blocks = Vec::new();
     while let Some(line) = lines.next() {
@@ -97,6 +97,11 @@ pub(crate) fn blocks(pem: &[u8]) -> Vec<Block> {
         });
     }
     blocks
+}
+
+/// BoringSSL strips each trailing `char` up to the space. That includes the bytes beyond ASCII where `char` is signed.
+fn is_ignored_at_line_end(character: char) -> bool {
+    character <= ' ' || !character.is_ascii()
 }
 
 impl Block {

@@ -9,6 +9,14 @@ use crate::{Finding, FindingKind, Report};
 pub(crate) const SHRINK_REGEX: &str = "use + or * instead of a counted repetition such as {1,32}, or raise \
                       re2.max_program_size.error_level in the bootstrap of the proxies";
 
+/// The remedy of a regular expression that no proxy compiles.
+pub(crate) const FEWER_REPETITIONS: &str = "use fewer repetitions";
+
+/// Whether a finding with this remedy is about the size of a regular expression. It has the same field as one about the syntax.
+pub(crate) fn is_about_regex_size(remedy: Option<&str>) -> bool {
+    matches!(remedy, Some(SHRINK_REGEX | FEWER_REPETITIONS))
+}
+
 /// The constructor from which a program's checks started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -44,11 +52,10 @@ impl Report {
                 finding.value()
             ));
         }
-        // Ignoring the field would also pass a regular expression with a syntax error.
-        if finding.remedy() == Some(SHRINK_REGEX) {
-            return Some(
-                "if the proxies' bootstrap raises the limit, pass a higher `RegexLimit`".to_owned(),
-            );
+        // An ignored field has no effect on these findings.
+        if is_about_regex_size(finding.remedy()) {
+            let raise = "if the proxies' bootstrap raises the limit, pass a higher `RegexLimit`";
+            return (finding.remedy() == Some(SHRINK_REGEX)).then(|| raise.to_owned());
         }
         let is_about_value = matches!(
             kind,

@@ -438,3 +438,58 @@
         transport_socket:
           name: quic
           typed_config: { "@type": EXT.transport_sockets.quic.v3.QuicDownstreamTransport, downstream_tls_context: { common_tls_context: *quic } }
+
+# Balancing settings, header limits and TLVs
+"excludes load_balancing_policy # subsets":
+  cluster:
+    lb_subset_config: {}
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.round_robin.v3.RoundRobin } } }]
+"excludes load_balancing_policy # localities":
+  cluster:
+    common_lb_config: { locality_weighted_lb_config: {} }
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.round_robin.v3.RoundRobin } } }]
+"cannot start with ClusterProvided":
+  cluster:
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.cluster_provided.v3.ClusterProvided } } }]
+"must start with ClusterProvided":
+  cluster:
+    type: ORIGINAL_DST
+    lb_policy: CLUSTER_PROVIDED
+    load_assignment: null
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.round_robin.v3.RoundRobin } } }]
+"must be a prime number # typed policy":
+  cluster:
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.maglev.v3.Maglev, table_size: 100 } } }]
+"must be at least minimum_ring_size # typed policy":
+  cluster:
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.ring_hash.v3.RingHash, maximum_ring_size: 32 } } }]
+"must list a policy": { cluster: { load_balancing_policy: {} } }
+"needs the type STRICT_DNS": { cluster: { common_lb_config: { consistent_hashing_lb_config: { use_hostname_for_hashing: true } } } }
+"needs locality_weighted_lb_config": { cluster: { lb_subset_config: { locality_weight_aware: true } } }
+"needs the fallback_policy KEYS_SUBSET": { cluster: { lb_subset_config: { subset_selectors: [{ keys: [a, b], fallback_keys_subset: [a] }] } } }
+"some but not all of the selector's keys": { cluster: { lb_subset_config: { subset_selectors: [{ keys: [a], fallback_policy: KEYS_SUBSET }] } } }
+"repeats the name of health_checks":
+  cluster:
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, name: a, tcp_health_check: {} }
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, name: a, tcp_health_check: {} }
+"needs TLS in each transport socket":
+  cluster:
+    health_checks:
+    - { timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, http_health_check: { path: /, use_alpn_protocol: true } }
+"must not exceed max_request_headers_kb": { manager: { http2_protocol_options: { max_header_field_size_kb: 64 } } }
+"must not exceed max_response_headers_kb":
+  cluster: { http2_protocol_options: { max_header_field_size_kb: 128 }, common_http_protocol_options: { max_response_headers_kb: 64 } }
+"is only for clusters": { manager: { common_http_protocol_options: { max_response_headers_kb: 64 } } }
+"users: must be set": { filter: { "@type": EXT.filters.http.basic_auth.v3.BasicAuth } }
+"either a value or a format_string":
+  chain:
+    filters:
+    - name: tcp
+      typed_config: { "@type": EXT.filters.network.tcp_proxy.v3.TcpProxy, stat_prefix: a, cluster: web, proxy_protocol_tlvs: [{ type: 240 }] }

@@ -226,3 +226,9 @@ two health checks with names:
     health_checks:
     - { name: a, timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, tcp_health_check: {} }
     - { name: b, timeout: 1s, interval: 1s, healthy_threshold: 1, unhealthy_threshold: 1, tcp_health_check: {} }
+one large header in a cluster without a limit for all: { cluster: { http2_protocol_options: { max_header_field_size_kb: 128 } } }
+a typed policy with a panic threshold:
+  cluster:
+    common_lb_config: { healthy_panic_threshold: { value: 10 } }
+    load_balancing_policy:
+      policies: [{ typed_extension_config: { name: a, typed_config: { "@type": EXT.load_balancing_policies.round_robin.v3.RoundRobin } } }]

@@ -6,6 +6,7 @@ use super::{Checker, key};
 use crate::audience::Audience;
 use crate::finding::FindingKey;
 use crate::schema::{Rule, Validator};
+use crate::way_out::is_about_regex_size;
 use crate::{Finding, FindingKind, Policy, Severity};
 
 impl Checker {
@@ -50,7 +51,10 @@ impl Checker {
                 Policy::Deny if violation.is_warning() => Policy::Warn,
                 policy => policy,
             };
-            if policy != Policy::Ignore && !self.checks.ignores_field(kind, violation.path()) {
+            // An exception for the syntax of one expression must not lift the size limit of all.
+            let is_excepted = self.checks.ignores_field(kind, violation.path())
+                && !is_about_regex_size(violation.remedy());
+            if policy != Policy::Ignore && !is_excepted {
                 let key = FindingKey {
                     nth,
                     ..key(resource, kind, "")

@@ -1,6 +1,7 @@
 //! Tests of the findings in whole snapshots.
 
 mod again;
+mod backends;
 mod credentials;
 mod declared;
 mod discovered;

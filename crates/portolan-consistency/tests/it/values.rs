@@ -346,10 +346,9 @@ fn a_typed_policy_replaces_lb_policy() {
         let kind = r#"cluster_type { name: "a" typed_config { [@ext.clusters.aggregate.v3.ClusterConfig] { clusters: "b" } } }"#;
         errors(&resource(&CLUSTER, "c", &format!("{kind} {policy}")))
     };
-    assert_eq!(
-        (cluster("").len(), cluster("load_balancing_policy {}").len()),
-        (1, 0)
-    );
+    let typed = r#"load_balancing_policy { policies { typed_extension_config { name: "p" typed_config {
+        [@ext.load_balancing_policies.cluster_provided.v3.ClusterProvided] {} } } } }"#;
+    assert_eq!((cluster("").len(), cluster(typed).len()), (1, 0));
 }
 
 /// A certificate that is valid in these years, and its key.

@@ -71,7 +71,7 @@ messages! {
         PROVIDER "validation_context_certificate_provider" 10, INSTANCE "validation_context_certificate_provider_instance" 12,
         HANDSHAKER "custom_handshaker" 13, PARAMETERS "tls_params" 1, CERTIFICATES "tls_certificates" 2,
         SDS_CERTIFICATES "tls_certificate_sds_secret_configs" 6, OWN_INSTANCE "tls_certificate_certificate_provider_instance" 11,
-        OWN_PROVIDER "tls_certificate_provider_instance" 14
+        OWN_PROVIDER "tls_certificate_provider_instance" 14, PROTOCOLS "alpn_protocols" 4
     }
     combined "envoy.extensions.transport_sockets.tls.v3.CommonTlsContext.CombinedCertificateValidationContext" {
         INLINE "default_validation_context" 1, INSTANCE "validation_context_certificate_provider_instance" 4
@@ -163,9 +163,9 @@ messages! {
         COMMON_HTTP "common_http_protocol_options" 29, UPSTREAM_HTTP "upstream_http_protocol_options" 46, NAME "name" 1,
         HEALTH_CHECKS "health_checks" 8
     }
-    health_check "envoy.config.core.v3.HealthCheck" { HTTP "http_health_check" 8, TLS "tls_options" 21 }
+    health_check "envoy.config.core.v3.HealthCheck" { HTTP "http_health_check" 8, GRPC "grpc_health_check" 11, TLS "tls_options" 21 }
     health_tls "envoy.config.core.v3.HealthCheck.TlsOptions" { PROTOCOLS "alpn_protocols" 1 }
-    http_check "envoy.config.core.v3.HealthCheck.HttpHealthCheck" { HOST "host" 1, CODEC "codec_client_type" 10 }
+    http_check "envoy.config.core.v3.HealthCheck.HttpHealthCheck" { HOST "host" 1, CODEC "codec_client_type" 10, USES_ALPN "use_alpn_protocol" 15 }
     eds "envoy.config.cluster.v3.Cluster.EdsClusterConfig" { SOURCE "eds_config" 1 }
     outliers "envoy.config.cluster.v3.OutlierDetection" {
         ERRORS "consecutive_5xx" 1, ENFORCES_RATE "enforcing_success_rate" 6, RATE_HOSTS "success_rate_minimum_hosts" 7,
@@ -178,6 +178,9 @@ messages! {
     ring "envoy.extensions.load_balancing_policies.ring_hash.v3.RingHash" { FUNCTION "hash_function" 1 }
     by_locality "envoy.extensions.load_balancing_policies.wrr_locality.v3.WrrLocality" { INNER "endpoint_picking_policy" 1 }
     custom_type "envoy.config.cluster.v3.Cluster.CustomClusterType" { CONFIG "typed_config" 2 }
+    aggregate "envoy.extensions.clusters.aggregate.v3.ClusterConfig" { MEMBERS "clusters" 1 }
+    composite "envoy.extensions.clusters.composite.v3.ClusterConfig" { MEMBERS "clusters" 1 }
+    composite_member "envoy.extensions.clusters.composite.v3.ClusterConfig.ClusterEntry" { NAME "name" 1 }
     balancers "envoy.config.cluster.v3.LoadBalancingPolicy" { POLICIES "policies" 1 }
     balancer "envoy.config.cluster.v3.LoadBalancingPolicy.Policy" { EXTENSION "typed_extension_config" 4 }
     protocol "envoy.extensions.upstreams.http.v3.HttpProtocolOptions" {

@@ -1,13 +1,13 @@
-//! HTTP health checks that healthy endpoints fail. If all endpoints fail, Envoy panics and uses them all, so the check has no effect.
+//! Health checks that healthy endpoints fail. If all endpoints fail, Envoy panics and uses them all, so the check has no effect.
 
 use portolan_resources::build::is_valid_host_header;
 
 use super::fault::Fault;
-use super::fields::{cluster, entry, explicit, health_check, health_tls, http_check, protocol};
+use super::fields::{
+    client_tls, cluster, common_tls, entry, explicit, health_check, health_tls, http_check,
+    protocol, transport_socket,
+};
 use crate::schema::structure::{Body, Field};
-
-/// Envoy 1.40 has this field, and the generated schema does not.
-const USES_ALPN: Field = Field("use_alpn_protocol", 15);
 
 /// The defaults of `codec_client_type` and `protocol_selection`.
 const HTTP1: u64 = 0;
@@ -16,6 +16,13 @@ const USE_CONFIGURED_PROTOCOL: u64 = 0;
 pub(super) fn faults(config: Body<'_>) -> Vec<(String, Fault)> {
     let mut faults = Vec::new();
     for (at, check) in config.all(cluster::HEALTH_CHECKS).enumerate() {
+        if check.has(health_check::GRPC) && offers_no_protocol(config, check) {
+            let fault = Fault::new(
+                "offers no h2 in the TLS handshake, so a gRPC server closes each check",
+                "give the health check `tls_options: {alpn_protocols: [h2]}`, as with_health_check does",
+            );
+            faults.push((format!("health_checks[{at}].grpc_health_check"), fault));
+        }
         let Some(http) = check.message(health_check::HTTP) else {
             continue;
         };
@@ -29,7 +36,8 @@ pub(super) fn faults(config: Body<'_>) -> Vec<(String, Fault)> {
             );
             faults.push((path(http_check::HOST), fault));
         }
-        let uses_http1 = http.number(http_check::CODEC) == HTTP1 && http.number(USES_ALPN) == 0;
+        let uses_http1 =
+            http.number(http_check::CODEC) == HTTP1 && http.number(http_check::USES_ALPN) == 0;
         if uses_http1 && !chooses_http1(check) && always_uses_http2(config) {
             let fault = Fault::new(
                 "is HTTP1, but the cluster uses HTTP/2; an endpoint that has only HTTP/2 fails each check",
@@ -39,6 +47,17 @@ pub(super) fn faults(config: Body<'_>) -> Vec<(String, Fault)> {
         }
     }
     faults
+}
+
+/// Envoy offers `h2` by default for the requests of an HTTP/2 cluster, but not for its checks.
+fn offers_no_protocol(config: Body<'_>, check: Body<'_>) -> bool {
+    let socket = config.message(cluster::SOCKET).unwrap_or(Body::EMPTY);
+    let Some((client_tls::TYPE, tls)) = socket.any(transport_socket::CONFIG) else {
+        return false;
+    };
+    let of_cluster = tls.message(client_tls::COMMON).unwrap_or(Body::EMPTY);
+    let of_check = check.message(health_check::TLS).unwrap_or(Body::EMPTY);
+    !of_cluster.has(common_tls::PROTOCOLS) && !of_check.has(health_tls::PROTOCOLS)
 }
 
 fn chooses_http1(check: Body<'_>) -> bool {

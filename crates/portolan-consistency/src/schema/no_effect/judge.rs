@@ -14,7 +14,7 @@ use super::intake::Intake;
 use super::partners::Partner;
 use super::summary::{Condition, Override, Part, RouteSource, Setting, host_matching};
 use super::targets::Targets;
-use super::{NoEffectSearch, clusters, served};
+use super::{NoEffectSearch, clusters, members, served};
 use crate::Checks;
 use crate::schema::structure::Body;
 
@@ -148,6 +148,9 @@ impl<'a> Judge<'a> {
                 filter,
                 requirement,
             } => unknown_requirement(filter, requirement, filters),
+            Condition::MemberWithoutFilters(name) => {
+                members::skipped_filter(self.resource, self.cluster(name)?)
+            }
             Condition::Http2Cluster(name) => self.grpc_without_http2(name),
             Condition::HashingCluster(names) => self.hash_without_balancer(names),
             Condition::ClusterWithoutHash(names) => self.balancer_without_hash(names),

@@ -27,6 +27,7 @@ mod health_checks;
 mod intake;
 mod judge;
 mod matches;
+mod members;
 mod partners;
 mod read;
 mod route_settings;

@@ -11,14 +11,15 @@ use super::alternatives::Alternatives;
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
 use super::fields::{
-    action, api_listener, assignment, common_tls, discovered_delegate, discovery, entry,
-    envoy_grpc, extension, host, http_filter, jwt, jwt_override, jwt_rule, listener, manager,
-    network_filter, permission, principal, rbac_override, rbac_rules, rds, route, route_match,
-    routes, server_tls, split, tcp_proxy, weighted, wrapper,
+    action, aggregate, api_listener, assignment, common_tls, composite, discovered_delegate,
+    discovery, entry, envoy_grpc, extension, host, http_filter, jwt, jwt_override, jwt_rule,
+    listener, manager, network_filter, permission, principal, rbac_override, rbac_rules, rds,
+    route, route_match, routes, server_tls, split, tcp_proxy, weighted, wrapper,
 };
 use super::filters::{Filters, package_of};
 use super::intake::Pipeline;
 use super::matches::{Exception, Owner, Unmet, unmet, unmet_in_rbac};
+use super::members::members_of;
 use super::summary::{Condition, Manager, Override, RouteSource, Setting, Summary};
 use super::targets::Targets;
 use super::{alone, route_settings};
@@ -194,6 +195,11 @@ impl<'a> Reader<'a> {
                     envoy_grpc::CLUSTER.0,
                     Condition::Http2Cluster(cluster),
                 );
+            }
+            aggregate::TYPE | composite::TYPE => {
+                for (field, member) in members_of(message, body) {
+                    self.add(location, &field, Condition::MemberWithoutFilters(member));
+                }
             }
             tcp_proxy::TYPE if !body.has(tcp_proxy::HASH_POLICY) => {
                 let condition = Condition::ClusterWithoutHash(Targets::of(message, body).clusters);

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use super::body::{Body, Field};
+use super::header_limits;
 use super::reporter::Reporter;
 use crate::schema::messages::message_named;
 
@@ -30,6 +31,7 @@ pub(super) const TERMINAL: &[&str] = &[
     "envoy.extensions.filters.network.http_connection_manager.v3.EnvoyMobileHttpConnectionManager",
     "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
     "envoy.extensions.filters.network.redis_proxy.v3.RedisProxy",
+    "envoy.extensions.filters.network.reverse_tunnel.v3.DrainAwareHttpConnectionManager",
     "envoy.extensions.filters.network.reverse_tunnel.v3.ReverseTunnel",
     "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
     "envoy.extensions.filters.network.thrift_proxy.v3.ThriftProxy",
@@ -76,6 +78,7 @@ pub(super) fn http(manager: Body<'_>, reporter: &mut Reporter<'_>) {
         }
     }
     exclusions(manager, reporter);
+    header_limits::manager(manager, reporter);
 }
 
 /// Finds options of a connection manager that exclude each other.

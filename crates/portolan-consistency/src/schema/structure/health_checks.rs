@@ -1,14 +1,22 @@
-//! The names, headers and payloads of a cluster's health checks.
+//! The names, protocols, headers and payloads of a cluster's health checks.
+
+use std::collections::BTreeMap;
 
 use super::body::{Body, Field};
-use super::clusters::HEALTH_CHECKS;
+use super::clusters::{HEALTH_CHECKS, TRANSPORT_SOCKET, TYPED_CONFIG, lacks_alpn};
 use super::reporter::Reporter;
 use super::routes::fixed_headers;
+use super::upstreams::UPSTREAM_TLS;
 
 pub(super) const HTTP: &str = "envoy.config.core.v3.HealthCheck.HttpHealthCheck";
 pub(super) const GRPC: &str = "envoy.config.core.v3.HealthCheck.GrpcHealthCheck";
 pub(super) const PAYLOAD: &str = "envoy.config.core.v3.HealthCheck.Payload";
 
+const SOCKET_MATCHES: Field = Field("transport_socket_matches", 43);
+const MATCHED_SOCKET: Field = Field("transport_socket", 3);
+const HTTP_CHECK: Field = Field("http_health_check", 8);
+const CODEC: Field = Field("codec_client_type", 10);
+const USES_ALPN: Field = Field("use_alpn_protocol", 15);
 const SEND: Field = Field("send", 3);
 const RECEIVE: Field = Field("receive", 4);
 const ADDED: Field = Field("request_headers_to_add", 6);
@@ -22,6 +30,13 @@ const BINARY: Field = Field("binary", 2);
 #[cfg(test)]
 pub(super) const FIELDS: &[(&str, &[Field])] = &[
     (HTTP, &[SEND, RECEIVE, ADDED, REMOVED, METHOD, BUFFER_SIZE]),
+    (HTTP, &[CODEC, USES_ALPN]),
+    ("envoy.config.core.v3.HealthCheck", &[HTTP_CHECK]),
+    ("envoy.config.cluster.v3.Cluster", &[SOCKET_MATCHES]),
+    (
+        "envoy.config.cluster.v3.Cluster.TransportSocketMatch",
+        &[MATCHED_SOCKET],
+    ),
     (GRPC, &[METADATA]),
     (PAYLOAD, &[HEX, BINARY]),
 ];
@@ -30,7 +45,10 @@ pub(super) const FIELDS: &[(&str, &[Field])] = &[
 const METHODS_WITH_BODY: [u64; 4] = [3, 4, 7, 9];
 const DEFAULT_BUFFER_SIZE: u64 = 1024;
 
-/// Envoy 1.40 has this field of a health check, and the generated schema does not.
+/// `CodecClientType.HTTP3`.
+const HTTP3: u64 = 2;
+
+/// The walk drops this field if it merges a health check, so only the check of the cluster can read it.
 const NAME: Field = Field("name", 27);
 
 /// Envoy 1.40 tells several checks apart by their names. An older one rejects them anyway.
@@ -38,16 +56,66 @@ pub(super) fn names(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     if cluster.all(HEALTH_CHECKS).nth(1).is_none() {
         return;
     }
+    let mut positions = BTreeMap::new();
     for (at, check) in cluster.all(HEALTH_CHECKS).enumerate() {
-        if check.text(NAME).is_empty() {
+        let name = check.text(NAME);
+        let first = *positions.entry(name).or_insert(at);
+        if name.is_empty() {
             let says = "needs a name, since the cluster has several health checks";
             reporter.envoy(
                 format!("health_checks[{at}]"),
                 says,
                 "keep one check; only Envoy 1.40 and later accept several with names",
             );
+        } else if first != at {
+            reporter.envoy(
+                format!("health_checks[{at}].name"),
+                format!("repeats the name of health_checks[{first}]"),
+                "rename one of them",
+            );
         }
     }
+}
+
+/// The protocol of an HTTP check must fit each socket of the cluster.
+pub(super) fn protocols(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
+    let default_socket = cluster.message(TRANSPORT_SOCKET);
+    for (at, check) in cluster.all(HEALTH_CHECKS).enumerate() {
+        let Some(http) = check.message(HTTP_CHECK) else {
+            continue;
+        };
+        let path = |field: Field| format!("health_checks[{at}].http_health_check.{}", field.0);
+        let uses_http3 = http.number(CODEC) == HTTP3;
+        if http.number(USES_ALPN) == 0 {
+            // Envoy aborts when it starts such a check.
+            if uses_http3 && lacks_quic(default_socket) && !cluster.has(SOCKET_MATCHES) {
+                let says = "cannot be HTTP3 without a QUIC transport socket";
+                reporter.envoy(path(CODEC), says, "use HTTP1 or HTTP2");
+            }
+            continue;
+        }
+        let mut matches = cluster.all(SOCKET_MATCHES);
+        if uses_http3 {
+            let says = "excludes the codec_client_type HTTP3";
+            reporter.envoy(path(USES_ALPN), says, "use one of them");
+        } else if lacks_alpn(default_socket)
+            || matches.any(|entry| lacks_alpn(entry.message(MATCHED_SOCKET)))
+        {
+            reporter.envoy(
+                path(USES_ALPN),
+                "needs TLS in each transport socket of the cluster",
+                "use TLS, or choose the protocol with codec_client_type",
+            );
+        }
+    }
+}
+
+fn lacks_quic(socket: Option<Body<'_>>) -> bool {
+    lacks_alpn(socket)
+        || matches!(
+            socket.and_then(|socket| socket.any(TYPED_CONFIG)),
+            Some((UPSTREAM_TLS, _))
+        )
 }
 
 /// The constructor of `HttpHealthCheckerImpl`.

@@ -3,6 +3,7 @@
 //! The [walk](super::walk) calls the check of each message that has one. A check reads the encoded fields that it needs
 //! and allocates only for what it must compare.
 
+mod balancers;
 mod body;
 mod ciphers;
 mod clusters;
@@ -14,6 +15,7 @@ mod extensions;
 mod filters;
 mod forbidden;
 mod formats;
+mod header_limits;
 mod health_checks;
 mod jwt;
 mod listeners;
@@ -31,6 +33,7 @@ mod templates;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod tlvs;
 mod udp;
 mod unreleased;
 mod unused;
@@ -194,6 +197,11 @@ const CHECKS: &[(&str, Check)] = &[
         "envoy.config.route.v3.RetryPolicy.RetryPriority",
         extensions::retry_priority,
     ),
+    (balancers::HOST_SOURCE, balancers::host_source),
+    (balancers::SELECTOR, balancers::selector),
+    (balancers::TYPED_SELECTOR, balancers::selector),
+    (tlvs::SOCKET, tlvs::of_socket),
+    (tlvs::TCP_PROXY, tlvs::of_tcp_proxy),
     (health_checks::GRPC, health_checks::grpc),
     (health_checks::HTTP, health_checks::http),
     (health_checks::PAYLOAD, health_checks::payload),

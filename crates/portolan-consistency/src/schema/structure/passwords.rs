@@ -21,6 +21,11 @@ const HASH_LEN: usize = 28;
 const USE_SHA: &str = "create each line with `htpasswd -s`";
 
 pub(super) fn users(config: Body<'_>, reporter: &mut Reporter<'_>) {
+    // The schema requires the users of an override. The filter needs them even if each route has its own.
+    if reporter.message == FILTER && !config.has(USERS) {
+        let remedy = "set the users; if only routes have users, set the inline_string `#`";
+        return reporter.lack(USERS.0, "must be set", remedy);
+    }
     let Some(text) = config.message(USERS).and_then(inline) else {
         return;
     };

@@ -2,7 +2,7 @@ use super::body::{Body, Field};
 use super::reporter::Reporter;
 use crate::schema::RegexLimit;
 use crate::schema::re2::{self, Charset, Unparsed};
-use crate::way_out::SHRINK_REGEX;
+use crate::way_out::{FEWER_REPETITIONS, SHRINK_REGEX};
 
 pub(super) const REGEX: Field = Field("regex", 2);
 
@@ -21,7 +21,7 @@ pub(super) fn regex(matcher: Body<'_>, reporter: &mut Reporter<'_>) {
     let most = limit.unwrap_or(RegexLimit::ENVOY_DEFAULT).0 as usize;
     let pattern = matcher.text(REGEX);
     match re2::size(expr, Charset::Latin1) {
-        None => reporter.envoy("regex", "is too large for RE2", "use fewer repetitions"),
+        None => reporter.envoy("regex", "is too large for RE2", FEWER_REPETITIONS),
         // The limit is a setting of Envoy.
         Some(_) if !reporter.is_for_envoy => {}
         Some(size) if size > most && limit.is_some() => {

@@ -23,9 +23,12 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
         of_services(),
     ];
     let declared = [
+        balancers::FIELDS,
+        header_limits::FIELDS,
         health_checks::FIELDS,
         mcp::FIELDS,
         passwords::FIELDS,
+        tlvs::FIELDS,
         udp::SOCKET_FIELDS,
         upstreams::FIELDS,
     ]
@@ -39,26 +42,17 @@ fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {
         clusters::DISCOVERY_TYPE,
         clusters::CLUSTER_TYPE,
         clusters::EDS_CLUSTER_CONFIG,
-        clusters::LB_POLICY,
-        clusters::LOAD_BALANCING_POLICY,
-        clusters::LB_SUBSET_CONFIG,
         clusters::DNS_FAILURE_REFRESH_RATE,
-        clusters::RING_HASH_LB_CONFIG,
-        clusters::MAGLEV_LB_CONFIG,
         clusters::LOAD_ASSIGNMENT,
         clusters::HEALTH_CHECKS,
         clusters::HTTP2_OPTIONS,
         clusters::EXTENSION_OPTIONS,
         clusters::TRANSPORT_SOCKET,
     ];
-    let ring = vec![clusters::MINIMUM_RING_SIZE, clusters::MAXIMUM_RING_SIZE];
     let times = vec![clusters::BASE_EJECTION_TIME, clusters::MAX_EJECTION_TIME];
     vec![
         ("envoy.config.cluster.v3.Cluster", cluster),
-        (
-            "envoy.config.cluster.v3.Cluster.LbSubsetConfig",
-            vec![clusters::SUBSET_SELECTORS],
-        ),
+        (clusters::PROXY_PROTOCOL, vec![clusters::INNER_SOCKET]),
         (
             "envoy.config.cluster.v3.Cluster.CustomClusterType",
             vec![clusters::TYPE_CONFIG],
@@ -66,11 +60,6 @@ fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {
         (
             "envoy.config.cluster.v3.Cluster.EdsClusterConfig",
             vec![clusters::EDS_CONFIG],
-        ),
-        ("envoy.config.cluster.v3.Cluster.RingHashLbConfig", ring),
-        (
-            "envoy.config.cluster.v3.Cluster.MaglevLbConfig",
-            vec![clusters::TABLE_SIZE],
         ),
         (
             "envoy.config.cluster.v3.Cluster.TypedExtensionProtocolOptionsEntry",
@@ -536,15 +525,18 @@ fn each_field_has_the_number_that_the_schema_has() {
 }
 
 /// The walk merges a message whose fields are out of order, and only keeps the fields of its plan and numbers such as these.
-const FREE_NUMBERS: [&str; 9] = [
+const FREE_NUMBERS: [&str; 12] = [
     "disabled",
     "enable_mptcp",
     "end",
     "start",
     "ipv4_compat",
     "is_optional",
+    "locality_weight_aware",
     "protocol_selection",
     "strip_matching_host_port",
+    "use_alpn_protocol",
+    "use_hostname_for_hashing",
     "xff_num_trusted_hops",
 ];
 

@@ -8,6 +8,7 @@ use super::clusters::{
     HTTP2_OPTIONS, OPTIONS, RAW_BUFFER, TRANSPORT_SOCKET, TYPED_CONFIG,
 };
 use super::formats::ENTRY_KEY;
+use super::header_limits;
 use super::reporter::Reporter;
 
 pub(super) const CIRCUIT_BREAKERS: &str = "envoy.config.cluster.v3.CircuitBreakers";
@@ -59,7 +60,7 @@ pub(super) const FIELDS: &[(&str, &[Field])] = &[
     ),
     (
         "envoy.extensions.upstreams.http.v3.HttpProtocolOptions.AutoHttpConfig",
-        &[HTTP3, PROTOCOLS_CACHE],
+        &[HTTP2, HTTP3, PROTOCOLS_CACHE],
     ),
     ("envoy.config.core.v3.TransportSocket", &[SOCKET_NAME]),
     (CIRCUIT_BREAKERS, &[PER_HOST]),
@@ -75,7 +76,8 @@ pub(super) const FIELDS: &[(&str, &[Field])] = &[
 
 /// Envoy also registers the HTTP options under this older name.
 const LEGACY_KEY: &str = "envoy.upstreams.http.http_protocol_options";
-const UPSTREAM_TLS: &str = "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
+pub(super) const UPSTREAM_TLS: &str =
+    "envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext";
 const UPSTREAM_QUIC: &str = "envoy.extensions.transport_sockets.quic.v3.QuicUpstreamTransport";
 const QUIC_NAME: &str = "envoy.transport_sockets.quic";
 
@@ -114,7 +116,10 @@ pub(super) fn http_options(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
         let remedy = "remove one of them, or set protocol_selection to USE_DOWNSTREAM_PROTOCOL";
         reporter.envoy(HTTP2_OPTIONS.0, "excludes http_protocol_options", remedy);
     }
-    request_limit(cluster, cluster.message(COMMON_OPTIONS), reporter);
+    let common = cluster.message(COMMON_OPTIONS);
+    request_limit(cluster, common, reporter);
+    let path = || HTTP2_OPTIONS.0.to_owned();
+    header_limits::cluster(common, cluster.message(HTTP2_OPTIONS), &path, reporter);
     if !cluster.has(HTTP2_OPTIONS) {
         deny_grpc_checks(cluster, reporter);
     }
@@ -126,7 +131,15 @@ fn typed_options(
     path: &dyn Fn() -> String,
     reporter: &mut Reporter<'_>,
 ) {
-    request_limit(cluster, options.message(TYPED_COMMON_OPTIONS), reporter);
+    let common = options.message(TYPED_COMMON_OPTIONS);
+    request_limit(cluster, common, reporter);
+    for choice in [EXPLICIT_CONFIG, DOWNSTREAM_CONFIG, AUTO_CONFIG] {
+        let http2 = options
+            .message(choice)
+            .and_then(|versions| versions.message(HTTP2));
+        let path = || format!("{}.http_protocol_options.{}.{}", path(), choice.0, HTTP2.0);
+        header_limits::cluster(common, http2, &path, reporter);
+    }
     let negotiated = options.message(AUTO_CONFIG);
     let chosen = options
         .message(EXPLICIT_CONFIG)

@@ -505,16 +505,18 @@ fn a_server_needs_its_address_and_a_chain_that_grpc_keeps() {
         "",
     )]);
 
-    let at = |ip: &str| {
+    let at = |ip: &str, port: u16| {
         let name = "grpc/server?xds.resource.listening_address=[::]:80";
         [resource(
             &LISTENER,
             name,
-            &format!(r#"address {{ socket_address {{ address: "{ip}" port_value: 80 }} }}"#),
+            &format!(r#"address {{ socket_address {{ address: "{ip}" port_value: {port} }} }}"#),
         )]
     };
-    assert_found(at("0.0.0.0"), "address: differs from [::]:80");
-    assert_silent(at("::"));
+    assert_found(at("0.0.0.0", 0), "address: differs from [::]:80");
+    assert_found(at("::", 81), "address: differs from [::]:80");
+    assert_silent(at("::", 80));
+    assert_silent(at("::", 0));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! HTTP health checks that healthy endpoints fail.
+//! Health checks that healthy endpoints fail.
 
 use portolan_core::Resource;
 use portolan_core::well_known::CLUSTER;
@@ -35,4 +35,30 @@ fn an_http2_cluster_needs_a_chosen_protocol_in_the_check() {
         ));
     }
     assert_silent(checked("web", &protocol("auto_config {}"), "", ""));
+}
+
+#[test]
+fn a_grpc_check_through_tls_must_offer_a_protocol() {
+    let cluster = |of_tls: &str, of_check: &str| {
+        let tls = format!(
+            "[@ext.transport_sockets.tls.v3.UpstreamTlsContext] {{ common_tls_context {{ {of_tls} }} }}"
+        );
+        let check = format!("health_checks {{ grpc_health_check {{}} {of_check} }}");
+        [web(&format!(
+            "transport_socket {} {check}",
+            named("tls", &tls)
+        ))]
+    };
+    let is_reported = |resources| {
+        advisories(&all_checks(), resources)
+            .iter()
+            .any(|text| text.contains("offers no h2"))
+    };
+    assert!(is_reported(cluster("", "")));
+    assert!(!is_reported(cluster(r#"alpn_protocols: "h2""#, "")));
+    assert!(!is_reported(cluster(
+        "",
+        r#"tls_options { alpn_protocols: "h2" }"#
+    )));
+    assert_silent([web("health_checks { grpc_health_check {} }")]);
 }

@@ -4,6 +4,7 @@ mod access;
 mod changes;
 mod grpc;
 mod health_checks;
+mod members;
 mod overrides;
 mod parts;
 mod rules;

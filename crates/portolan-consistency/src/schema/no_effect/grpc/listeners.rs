@@ -121,9 +121,9 @@ impl GrpcListener {
         };
         let socket = own.message(address::SOCKET).unwrap_or(Body::EMPTY);
         let ip = socket.text(socket_address::IP).parse::<IpAddr>();
-        if ip == Ok(expected.ip())
-            && socket.number(socket_address::PORT) == u64::from(expected.port())
-        {
+        // The port 0 is a wildcard (gRFC A36).
+        let port = socket.number(socket_address::PORT);
+        if ip == Ok(expected.ip()) && (port == 0 || port == u64::from(expected.port())) {
             return;
         }
         let fault = Fault::new(
