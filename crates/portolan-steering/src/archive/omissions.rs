@@ -47,13 +47,14 @@ impl OmissionWarnings {
                 continue;
             };
             let field = secret_field(resource).unwrap_or_else(|| "unknown".to_owned());
+            let alternative = alternative_for(&field);
             tracing::warn!(
                 type_url = LogLimit::cut(resource.type_url()),
                 name = LogLimit::cut(resource.name()),
                 field = LogLimit::cut(field),
                 suppressed,
-                "the store omits a resource with an inline secret, so it cannot be restored after a restart; move the value \
-                 to SDS, a file or route metadata, or use --store-secrets (`with_stored_secrets`)"
+                "the store omits a resource with an inline secret, so it cannot be restored after a restart; {alternative}, \
+                 or use --store-secrets (`with_stored_secrets`)"
             );
         }
     }
@@ -82,6 +83,17 @@ impl State {
         }
         self.reported.insert(key);
         Some(suppressed)
+    }
+}
+
+/// Where Envoy can read the value of this field instead.
+fn alternative_for(field: &str) -> &'static str {
+    if field.contains(".credentials[") && field.ends_with("].key") {
+        "api_key_auth has only inline keys, so check them in an authorization service"
+    } else if field.contains(".context_extensions") {
+        "move the value to route metadata"
+    } else {
+        "move the value to SDS or a file if its field allows that"
     }
 }
 
@@ -144,6 +156,21 @@ mod tests {
             lines.count()
         });
         assert_eq!(lines, [10, 5, 0]);
+    }
+
+    #[test]
+    fn the_advice_for_an_api_key_names_neither_sds_nor_a_file() {
+        let routes = build::route_configuration("routes", []).with_yaml(
+            r#"
+            typed_per_filter_config:
+              keys:
+                "@type": type.googleapis.com/envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute
+                credentials: [{ client: search, key: made-up }]
+            "#,
+        );
+        let routes = routes.unwrap().to_resource().build().unwrap();
+        let advice = alternative_for(&secret_field(&routes).unwrap());
+        assert!(advice.contains("authorization service"), "{advice}");
     }
 
     #[test]
