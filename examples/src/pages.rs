@@ -42,6 +42,9 @@ mod lifecycle {}
 #[doc = include_str!("../../docs/guide/message-types.md")]
 mod message_types {}
 
+#[doc = include_str!("../../docs/guide/model-gateway.md")]
+mod model_gateway {}
+
 #[doc = include_str!("../../docs/guide/own-data-plane.md")]
 mod own_data_plane {}
 

@@ -23,6 +23,10 @@ fn the_snippets_match_the_guide() {
         ),
         (
             include_str!("../../../docs/guide/from-go-control-plane.md"),
+            include_str!("../../src/bin/from_go.rs"),
+        ),
+        (
+            include_str!("../../../docs/guide/from-go-control-plane.md"),
             include_str!("snippets/placement.rs"),
         ),
     ] {

@@ -75,6 +75,23 @@ async fn snapshot_cache() {
     assert!(String::from_utf8_lossy(body).contains("127.0.0.2"));
 }
 
+#[tokio::test]
+async fn from_go() {
+    let mut program = Program::start(env!("CARGO_BIN_EXE_from_go"), ["127.0.0.1:0"]);
+    let address = served_address(&mut program);
+    let mut proxy = node("envoy-1");
+    proxy.cluster = "edge".to_owned();
+    let mut client = DemoClient::connect(address, proxy).await.unwrap();
+    client.subscribe(&ENDPOINT, &["web"]).await;
+    client.next_update().await.unwrap();
+    program.expect("sent 1 of");
+
+    program.enter("127.0.0.2:9002");
+    let update = client.next().await.unwrap().unwrap();
+    client.reject(&update, "no such backend").await;
+    program.expect("envoy-1 NACKed");
+}
+
 #[test]
 fn custom_resource_type() {
     let program = Program::start(env!("CARGO_BIN_EXE_custom_resource_type"), [""; 0]);

@@ -8,12 +8,13 @@ use anyhow::Result;
 use crate::clients_lane::interop;
 use crate::workspace::{Workspace, succeed};
 
-const TARGETS: [&str; 5] = [
+const TARGETS: [&str; 6] = [
     "--test=test_envoy",
     "--example=testing_guide",
     "--example=recipes",
     "--bin=edge_gateway",
     "--bin=authorization_gateway",
+    "--bin=model_gateway",
 ];
 
 pub(crate) fn run(workspace: &Workspace) -> Result<String> {
