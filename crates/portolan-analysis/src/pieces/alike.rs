@@ -15,9 +15,10 @@ use portolan_core::{Reference, Resource};
 use super::paths::{Depth, Stop, is_backend};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::references::schema::{
-    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, LISTENER_TUNING, NAMED_CLUSTERS,
+    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, LISTENER_TUNING, NAMED_CLUSTERS, ROUTE_ACTION,
     ROUTE_ACTION_FIELD, ROUTES, WEIGHT_HEADER,
 };
+use crate::references::shares::chooses_cluster;
 use crate::wire::{self, take};
 
 /// The members of one resource between which requests move. Each changed discovered host of a route configuration has the same ones.
@@ -329,12 +330,15 @@ fn without_clusters(route: &[u8]) -> Option<[Vec<u8>; 2]> {
     Some([rest, take(action, &NAMED_CLUSTERS.map(|at| at.1))?.0])
 }
 
-/// Whether a route of a virtual host chooses its cluster by a header or a plug-in.
+/// Whether a route of a virtual host chooses its cluster by a header, or by a plug-in that does not name all candidates.
 pub(super) fn chooses(host: &[u8]) -> bool {
     let to_action = [ROUTES.1, ROUTE_ACTION_FIELD.1];
-    let exists = |path: &[u32]| {
-        wire::at(host, &[&to_action, path].concat()).is_ok_and(|values| !values.is_empty())
+    let values = |path: &[u32]| wire::at(host, &[&to_action, path].concat()).unwrap_or_default();
+    let is_chosen = |number| {
+        values(&[number])
+            .iter()
+            .any(|value| chooses_cluster(&ROUTE_ACTION, number, value))
     };
-    CHOSEN_CLUSTERS.iter().any(|at| exists(&[at.1]))
-        || exists(&[NAMED_CLUSTERS[1].1, CLUSTER_WEIGHTS.1, WEIGHT_HEADER.1])
+    CHOSEN_CLUSTERS.iter().any(|field| is_chosen(field.1))
+        || !values(&[NAMED_CLUSTERS[1].1, CLUSTER_WEIGHTS.1, WEIGHT_HEADER.1]).is_empty()
 }

@@ -8,7 +8,7 @@ use portolan_core::{Name, Reference, Strength};
 
 use crate::references::schema::routing::WEIGHT_OVERRIDES;
 use crate::references::schema::shifts::WEIGHT_DETAILS;
-use crate::references::schema::{self, CLUSTER_WEIGHTS, WEIGHT};
+use crate::references::schema::{self, CLUSTER_WEIGHTS, Message, WEIGHT};
 use crate::wire::{self, Malformed};
 
 /// Holds the attempt among the other fields of a destination. An entry of `weighted_clusters` has no field with this number.
@@ -111,6 +111,21 @@ impl<'a> Shares<'a> {
         }
         larger
     }
+}
+
+/// Whether this field of a message lets a route choose a cluster at run time that the route does not name.
+pub(crate) fn chooses_cluster(message: &'static Message, number: u32, value: &[u8]) -> bool {
+    if !std::ptr::eq(message, &schema::ROUTE_ACTION) {
+        return std::ptr::eq(message, &schema::CLUSTER_WEIGHT) && number == schema::WEIGHT_HEADER.1;
+    }
+    if number == schema::INLINE_PLUGIN.1
+        && let Ok(Some(specifier)) = priority_groups_of(value)
+    {
+        return wire::get_text(specifier, schema::GROUP_OVERRIDES.1) != Ok("");
+    }
+    schema::CHOSEN_CLUSTERS
+        .iter()
+        .any(|field| field.1 == number)
 }
 
 /// The `PriorityGroupClusterSpecifier` in a `ClusterSpecifierPlugin`. `None` for another plug-in.

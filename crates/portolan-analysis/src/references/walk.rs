@@ -17,7 +17,7 @@ use portolan_core::{Facts, Name, SourceId, Strength, TypeUrl};
 use super::cluster_fields::{ClusterField, Surroundings};
 use super::field_path::{self, Step};
 use super::schema::{self, At, Discovers, Field, Holds, Message, Needed, Supplier, Unnamed};
-use super::shares::weight_of;
+use super::shares::{chooses_cluster, weight_of};
 use crate::wire::{self, Malformed};
 
 /// A route configuration has about one reference for this number of bytes, if its hosts are simple.
@@ -153,7 +153,7 @@ impl<'a> Walk<'a> {
             let (number, Value::Bytes(value)) = field? else {
                 continue;
             };
-            self.may_choose_cluster |= schema::chooses_cluster(message, number);
+            self.may_choose_cluster |= chooses_cluster(message, number, value);
             let Some(at) = message
                 .fields
                 .iter()

@@ -251,3 +251,22 @@ fn an_assignment_is_reused_if_another_route_newly_sends_requests_to_it() {
         );
     }
 }
+
+#[test]
+fn a_host_with_priority_groups_can_wait_unless_a_filter_can_replace_them() {
+    for (overrides, can_wait) in [("", true), ("override_metadata_namespace: 'groups'", false)] {
+        let [old, new] = ["old", "new"].map(|cluster| {
+            let action = format!(
+                "inline_cluster_specifier_plugin {{ extension {{ typed_config {{
+                   [type.googleapis.com/envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier] {{
+                     priority_groups {{ clusters {{ cluster_name: '{cluster}' weight {{ value: 1 }} }} }} {overrides} }} }} }} }}"
+            );
+            host("web", &route_with("/", &action, ""))
+        });
+        assert_eq!(
+            moving(&old, &new).len(),
+            usize::from(can_wait),
+            "{overrides}"
+        );
+    }
+}

@@ -203,8 +203,8 @@ pub(crate) use cluster::ENDPOINT_LIST;
 pub(crate) use listener::{FILTER_CHAIN as CHAIN, TCP_PROXY};
 pub(crate) use matching::MATCHER;
 pub(crate) use route::{
-    CLUSTER_SPECIFIER_PLUGIN, CLUSTER_WEIGHT, GROUP_MEMBERS, GROUPS, PLUGIN_CONFIG,
-    PRIORITY_GROUPS, REQUEST_MIRROR_POLICY, ROUTE as ROUTE_ENTRY, ROUTE_ACTION,
+    CLUSTER_SPECIFIER_PLUGIN, CLUSTER_WEIGHT, GROUP_MEMBERS, GROUP_OVERRIDES, GROUPS,
+    PLUGIN_CONFIG, PRIORITY_GROUPS, REQUEST_MIRROR_POLICY, ROUTE as ROUTE_ENTRY, ROUTE_ACTION,
     ROUTE_CONFIGURATION, VIRTUAL_HOST as HOST,
 };
 pub(crate) use services::NAMED_SERVER;
@@ -252,20 +252,13 @@ pub(crate) const WEIGHTED_CLUSTERS: At = At("weighted_clusters", 3);
 pub(crate) const CHOSEN_CLUSTERS: [At; 3] = [
     At("cluster_header", 2),
     At("cluster_specifier_plugin", 37),
-    At("inline_cluster_specifier_plugin", 39),
+    INLINE_PLUGIN,
 ];
+pub(crate) const INLINE_PLUGIN: At = At("inline_cluster_specifier_plugin", 39);
 pub(crate) const CLUSTER_WEIGHTS: At = At("clusters", 1);
 pub(crate) const WEIGHTED_NAME: At = At("name", 1);
 pub(crate) const WEIGHT: At = At("weight", 2);
 pub(crate) const WEIGHT_HEADER: At = At("cluster_header", 12);
-
-/// Whether this field of a message makes a route choose its cluster at run time.
-pub(crate) fn chooses_cluster(message: &'static Message, number: u32) -> bool {
-    if std::ptr::eq(message, &ROUTE_ACTION) {
-        return CHOSEN_CLUSTERS.iter().any(|field| field.1 == number);
-    }
-    std::ptr::eq(message, &CLUSTER_WEIGHT) && number == WEIGHT_HEADER.1
-}
 
 /// `RouteConfiguration.validate_clusters`. With it, and by default in a listener, Envoy rejects routes to missing clusters
 /// (`RouteEntryImplBase::validateClusters`).

@@ -163,6 +163,8 @@ static GROUP_MEMBER: Message = Message {
 };
 
 pub(crate) const GROUPS: At = At("priority_groups", 1);
+/// With this field, a filter can replace the groups of a request.
+pub(crate) const GROUP_OVERRIDES: At = At("override_metadata_namespace", 2);
 pub(crate) const GROUP_MEMBERS: At = At("clusters", 2);
 
 /// The path from a `ClusterSpecifierPlugin` to its `Any`.

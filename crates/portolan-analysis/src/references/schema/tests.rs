@@ -208,6 +208,8 @@ fn the_fields_of_priority_groups_match_the_schema() {
     assert!(is_message(&config, ANY_MESSAGE));
     let member = "envoy.extensions.router.cluster_specifiers.priority_group.v3.ClusterWeight";
     field_at(&described(member), "cluster_name", WEIGHTED_NAME.1);
+    let overrides = at_end(&described(PRIORITY_GROUPS.name), &[GROUP_OVERRIDES]);
+    assert_eq!(overrides, Kind::String);
     field_at(&described(member), WEIGHT.0, WEIGHT.1);
 }
 
