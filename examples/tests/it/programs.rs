@@ -75,7 +75,8 @@ async fn snapshot_cache() {
     assert!(String::from_utf8_lossy(body).contains("127.0.0.2"));
 }
 
-#[tokio::test]
+/// The NACK needs another thread, because `expect` blocks this one.
+#[tokio::test(flavor = "multi_thread")]
 async fn from_go() {
     let mut program = Program::start(env!("CARGO_BIN_EXE_from_go"), ["127.0.0.1:0"]);
     let address = served_address(&mut program);

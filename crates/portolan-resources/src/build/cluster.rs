@@ -464,7 +464,7 @@ fn legacy_options(cluster: &Cluster) -> HttpProtocolOptions {
             })
         };
     HttpProtocolOptions {
-        common_http_protocol_options: cluster.common_http_protocol_options.clone(),
+        common_http_protocol_options: cluster.common_http_protocol_options,
         upstream_http_protocol_options: cluster.upstream_http_protocol_options.clone(),
         upstream_protocol_options: Some(versions),
         ..HttpProtocolOptions::default()
