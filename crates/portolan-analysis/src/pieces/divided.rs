@@ -1,7 +1,7 @@
 //! Divides an encoded resource into its members and the rest. Decoding it would lose the fields of newer releases of Envoy.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use portolan_core::internal::fnv32;
@@ -10,6 +10,7 @@ use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource, TypeUrl};
 
 use super::Piece;
+use super::piece::CLOSED;
 use crate::references::schema::chain_match::SERVER_NAMES;
 use crate::references::schema::{
     At, CHAIN_MATCH, CHAIN_NAME, DEFAULT_CHAIN, HOST_NAME, INLINE_CHAINS, INLINE_HOSTS,
@@ -22,6 +23,8 @@ pub(super) struct Divided {
     pub(super) rest: Option<Bytes>,
     /// Envoy requires unique names only for the chains of a matcher (`FilterChainManagerImpl::setupFilterChainMatcher`).
     pub(super) members: BTreeMap<Name, Vec<Member>>,
+    /// The names of the [closed](super::closing) members.
+    pub(super) closed: BTreeSet<Name>,
     /// The members that refer to each resource, with `None` for the rest.
     pub(super) users: OnceCell<BTreeMap<Piece, Vec<Option<Name>>>>,
     /// The names in the list of virtual hosts or filter chains, in their order. The default chain is in no list.
@@ -83,7 +86,11 @@ impl Divided {
                 (number, Value::Bytes(member), _)
                     if member_fields(url).iter().any(|at| at.1 == number) =>
                 {
-                    let name = name_of(url, number, member)?;
+                    let mut name = name_of(url, number, member)?;
+                    if let Some(own_name) = name.strip_prefix(CLOSED) {
+                        name = own_name.into();
+                        divided.closed.insert(name.clone());
+                    }
                     if number != DEFAULT_CHAIN.1 {
                         divided.listed.push(name.clone());
                     }
@@ -135,7 +142,8 @@ pub(super) fn member_at(resource: &Resource, path: &str) -> Option<Name> {
     let (number, position) = first_step(resource.type_url(), path)?;
     let body = resource.body();
     let member = protobuf::repeated(&body, number).nth(position)?;
-    name_of(resource.type_url(), number, member).ok()
+    let name = name_of(resource.type_url(), number, member).ok()?;
+    Some(name.strip_prefix(CLOSED).unwrap_or(&name).into())
 }
 
 /// The field number and the position of the member at the start of a path.

@@ -78,10 +78,13 @@ impl Pieces<'_> {
 
     /// Further members of a resource that must wait, so that each request meets the member of the old or of the new version.
     /// Each comes with a waiting member that is involved. `None` if the resource cannot be divided.
+    ///
+    /// A `stale` wildcard host holds no host whose requests fall to it, because [`Pieces::with_closed`] rejects these requests.
     pub(super) fn conflicts(
         &self,
         resource: &Piece,
         age: &dyn Fn(&Piece) -> Age,
+        stale: &BTreeSet<Piece>,
     ) -> Option<BTreeMap<Piece, Option<Piece>>> {
         // This spares a move the cost of indexing the domains of all hosts, for each publication during its wait.
         if resource.type_url == ROUTE && self.keeps_domains(resource) {
@@ -126,7 +129,11 @@ impl Pieces<'_> {
                     old_name: old.name,
                     is_comparable,
                 };
-                if self.is_allowed(&mixture, &outcome) {
+                let mut owners = outcome.mixed.values().flatten();
+                let falls_to_stale_host = resource.type_url == ROUTE
+                    && outcome.mixed == outcome.sides[NEW]
+                    && owners.all(|owner| stale.contains(owner));
+                if falls_to_stale_host || self.is_allowed(&mixture, &outcome) {
                     continue;
                 }
                 let mut involved = Vec::new();

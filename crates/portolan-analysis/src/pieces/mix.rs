@@ -105,7 +105,7 @@ impl Pieces<'_> {
                 members.insert(name, vec![chain]);
             }
         } else if !closed.is_empty() {
-            members.insert(STAND_IN.into(), vec![placeholder_host(&closed)]);
+            members.insert(STAND_IN.into(), vec![placeholder_host(STAND_IN, &closed)]);
         }
         if versions[OLD].rest.as_ref() == Some(rest) && versions[OLD].members == members {
             // Joining can reorder the fields, which would give the same content a new version.
@@ -116,9 +116,9 @@ impl Pieces<'_> {
 }
 
 /// A virtual host without routes answers 404.
-fn placeholder_host(claims: &[Claim]) -> Member {
+pub(super) fn placeholder_host(name: &str, claims: &[Claim]) -> Member {
     let mut host = Vec::new();
-    put_bytes(HOST_NAME.1, STAND_IN.as_bytes(), &mut host);
+    put_bytes(HOST_NAME.1, name.as_bytes(), &mut host);
     for claim in claims {
         put_bytes(DOMAINS.1, &claim.name, &mut host);
     }

@@ -7,7 +7,10 @@
 //! |---|---|---|
 //! | Which pieces differ? | [`Pieces::changed`] | this one |
 //! | Which pieces must wait if these do? | [`Pieces::waiting_with`]; whole resources: [`Pieces::units`] | `waiting.rs`, `units.rs` |
-//! | Which snapshot results if they do? | [`Pieces::mix`] | `mix.rs` |
+//! | Which pieces wait if some belong to tenants? | [`Pieces::members_beside_tenants`] | `tenants.rs` |
+//! | Which changes can admit other clients to a kept piece? | [`AccessChange::changed_rules`] | `access_rules/` |
+//! | Which resources result if such a piece is closed? | [`Pieces::with_closed`] | `closing.rs` |
+//! | Which snapshot results if some pieces wait? | [`Pieces::mix`] | `mix.rs` |
 //! | Do both versions treat the requests for a cluster alike? | [`Pieces::differences_for`] | `alike.rs` |
 //! | Which backends get requests that the new version may reject? | [`Pieces::exposed_backends`] | `exposure/` |
 //! | Which virtual hosts can wait by themselves? | [`Pieces::moving_hosts`] | `moving_hosts.rs`, `host_change.rs` |
@@ -66,11 +69,13 @@
 //!
 //! `Piece::members` ignores the rules, and `portolan-steering` and `portolan-translator` call it too.
 
+mod access_rules;
 mod alike;
 mod answers;
 mod chain_match;
 mod changed_hosts;
 mod claims;
+mod closing;
 mod divided;
 mod exchanges;
 mod exposure;
@@ -83,6 +88,7 @@ mod replacements;
 mod reuse;
 mod rules;
 mod sockets;
+mod tenants;
 mod trust;
 mod units;
 mod unstored;
@@ -99,6 +105,7 @@ pub use portolan_core::internal::DECIDING;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Diff, References, Resource, Snapshot, TypeUrl};
 
+pub use self::access_rules::AccessChange;
 pub use self::chain_match::ChainMatch;
 pub use self::claims::Claim;
 use self::divided::Divided;
@@ -109,6 +116,7 @@ pub use self::replacements::Replacement;
 use self::rules::Rules;
 pub use self::trust::{HeldTrust, NarrowedTrust, is_validation_context};
 pub use self::unstored::ReadMode;
+pub use self::waiting::WaitingPieces;
 
 /// The indices of the two snapshots.
 const OLD: usize = 0;

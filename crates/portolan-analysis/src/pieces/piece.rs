@@ -8,6 +8,9 @@ use super::divided::{self, Divided};
 /// The start of the names of placeholders: the virtual host and the filter chains that reject the requests for withheld pieces.
 pub const STAND_IN: &str = "portolan.withheld";
 
+/// The start of the name of a closed member. The member's own name follows.
+pub(super) const CLOSED: &str = "portolan.withheld/";
+
 /// A resource, a virtual host in a route configuration, or a filter chain in a listener. A resource sorts right before its members.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]

@@ -4,7 +4,8 @@
 //! follows references from the host. It then compares the domains, and finds that `*` continues to get the requests for
 //! `a.example`. So `*` waits too, and the search follows the references from there. It ends when neither step finds a piece.
 //!
-//! The table has the rules for a change that no client has seen. `rules.rs` has the differences after a NACK.
+//! The table has the rules for a change that no client has seen. `rules.rs` has the differences after a NACK, and `tenants.rs` those
+//! for the pieces of tenants.
 //!
 //! | a waiting change of | also holds |
 //! |---|---|
@@ -40,6 +41,20 @@ struct Search {
     /// Unchanged members that keep requests which the new version takes from them. They hold others like kept ones.
     pinned: BTreeSet<Piece>,
     passed: PassedStops,
+    /// The pieces that belong to one tenant each.
+    tenants: BTreeSet<Piece>,
+    /// Those of `tenants` that are kept, and have held no shared piece.
+    stale: BTreeSet<Piece>,
+}
+
+/// The result of [`Pieces::members_beside_tenants`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct WaitingPieces {
+    /// As from [`Pieces::members`].
+    pub causes: BTreeMap<Piece, Piece>,
+    /// The kept pieces of tenants. The caller must close each one whose [access rules](super::AccessChange) change.
+    pub stale: BTreeSet<Piece>,
 }
 
 /// The stops above kept pieces whose dependents already wait, each with whether these include everything below the stop. Thousands of
@@ -60,7 +75,20 @@ impl Pieces<'_> {
     ///
     /// The result can have any kind of piece. `Piece::members` lists the virtual hosts or filter chains of a resource.
     pub fn members(&self, seeds: impl IntoIterator<Item = Piece>) -> BTreeMap<Piece, Piece> {
-        let mut search = Search::default();
+        self.members_beside_tenants(seeds, BTreeSet::new()).causes
+    }
+
+    /// Like [`Self::members`], but a tenant's mistake holds no shared piece. `tenants` has the virtual hosts, filter chains and route
+    /// configurations that belong to one tenant each.
+    pub fn members_beside_tenants(
+        &self,
+        seeds: impl IntoIterator<Item = Piece>,
+        tenants: BTreeSet<Piece>,
+    ) -> WaitingPieces {
+        let mut search = Search {
+            tenants,
+            ..Search::default()
+        };
         for seed in seeds {
             search.waiting.insert(seed.clone(), seed);
         }
@@ -70,7 +98,10 @@ impl Pieces<'_> {
             self.add_dependents(&mut search);
             self.add_conflicting_members(&mut search);
         }
-        search.waiting
+        WaitingPieces {
+            causes: search.waiting,
+            stale: search.stale,
+        }
     }
 
     /// Follows the references from all unvisited pieces.
@@ -90,7 +121,17 @@ impl Pieces<'_> {
             if !holds_others {
                 continue;
             }
-            for dependent in self.dependents(&piece, &mut search.passed) {
+            let is_tenants_mistake =
+                search.tenants.contains(&piece) && search.tenants.contains(&cause);
+            let dependents = if is_tenants_mistake && self.can_wait_alone(&piece) {
+                if self.is_in_old(&piece) {
+                    search.stale.insert(piece.clone());
+                }
+                self.dependents_within_tenant(&piece, &search.tenants)
+            } else {
+                self.dependents(&piece, &mut search.passed)
+            };
+            for dependent in dependents {
                 if let Entry::Vacant(entry) = search.waiting.entry(dependent) {
                     search.unvisited.push(entry.key().clone());
                     entry.insert(cause.clone());
@@ -106,7 +147,8 @@ impl Pieces<'_> {
                 // The whole resource waits, so it has no new member.
                 continue;
             }
-            let Some(conflicts) = self.conflicts(container, &|piece| self.age(piece, search))
+            let Some(conflicts) =
+                self.conflicts(container, &|piece| self.age(piece, search), &search.stale)
             else {
                 // The resource cannot be divided, and waits as a whole.
                 search
@@ -242,7 +284,7 @@ impl Pieces<'_> {
     }
 
     /// Whether a stop above a route configuration did not use it before, and leaves another one.
-    fn moves_to(&self, stop: &Stop, routes: &Piece) -> bool {
+    pub(super) fn moves_to(&self, stop: &Stop, routes: &Piece) -> bool {
         let before = self.routes_below(OLD, stop);
         !before.contains(routes) && !before.is_subset(&self.routes_below(NEW, stop))
     }
@@ -292,7 +334,11 @@ impl Pieces<'_> {
         found
     }
 
-    fn deciding_below(&self, side: usize, piece: &Piece) -> impl Iterator<Item = Piece> + use<> {
+    pub(super) fn deciding_below(
+        &self,
+        side: usize,
+        piece: &Piece,
+    ) -> impl Iterator<Item = Piece> + use<> {
         let depth = if self.rules.follows_internal_listeners {
             Depth::Backends
         } else {

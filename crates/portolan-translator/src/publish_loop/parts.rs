@@ -57,7 +57,7 @@ impl<M: Send + Sync + 'static, G: GroupKey> Running<M, G> {
         let Some(tracking) = &self.parts.stages.tracking else {
             return;
         };
-        let Some(assembly) = assembly else {
+        let Some(mut assembly) = assembly else {
             tracking.groups.lose_job(group, &report.outcome);
             self.untracked.insert(group.clone());
             return;
@@ -77,6 +77,9 @@ impl<M: Send + Sync + 'static, G: GroupKey> Running<M, G> {
             self.untracked.remove(group);
         } else {
             self.untracked.insert(group.clone());
+        }
+        if report.is_current() {
+            report.held_edit = assembly.held_edit(report.revision);
         }
         report.failed_parts = assembly.failures();
         report.omitted_parts = assembly.omissions();

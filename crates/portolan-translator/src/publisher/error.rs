@@ -41,6 +41,9 @@ pub enum PublishError<G: GroupKey> {
     Closed(#[from] Closed),
     /// The model was not published for at least one group, which keeps its last known good snapshot. The reports
     /// contain the reason for each [failed](Reports::failed) group, and also the groups that were published.
+    ///
+    /// A [tracked](crate::tracked) translator also fails if a stale host without a name holds a shared change of this call. That
+    /// group's other changes are published, and the message of this error names the held one.
     #[error("{}", Failures(_0))]
     NotPublished(Reports<G>),
     /// The function of [`try_edit`](crate::Publisher::try_edit) returned this error. The model is unchanged.
@@ -75,7 +78,7 @@ impl<G: GroupKey> fmt::Display for Failures<'_, G> {
         f.write_str("not published for ")?;
         for (at, (group, report)) in self.0.failed().take(MAX_LISTED).enumerate() {
             let separator = if at == 0 { "" } else { "; for " };
-            write!(f, "{separator}{group:?}: {}", report.outcome)?;
+            write!(f, "{separator}{group:?}: {}", report.failure())?;
         }
         match self.0.failed().count().saturating_sub(MAX_LISTED) {
             0 => Ok(()),

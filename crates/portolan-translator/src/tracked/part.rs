@@ -9,6 +9,10 @@ use portolan_core::{LogLimit, SnapshotBuilder};
 use super::Reader;
 use crate::BoxError;
 
+/// The statement about a stale host or filter chain that a placeholder has replaced.
+pub(super) const IS_CLOSED: &str =
+    "is closed until it is corrected, because the access rules in front of it have changed";
+
 /// A function that translates one of your objects, with a name for the fleet page and for errors. Declare it as a constant.
 /// Together with a key, such as `"cart"`, it is a part of a snapshot.
 ///
@@ -91,6 +95,12 @@ impl PartError {
             message: LogLimit::cut(message).into(),
             ends_group: false,
         }
+    }
+
+    /// The same error, after the statement that `subject` is closed.
+    pub(super) fn closing(&self, subject: impl fmt::Display) -> Self {
+        let message = format_args!("{subject} {IS_CLOSED}: {}", self.message);
+        Self::new(self.part, &self.key, message)
     }
 
     pub(super) fn ending_group(mut self) -> Self {

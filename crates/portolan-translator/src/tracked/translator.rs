@@ -65,7 +65,7 @@ impl<G: GroupKey> Translator<Tables, G> for Tracked<G> {
             return Err(NoSuchGroup.into());
         }
         // The caller can have another reader of references, and the resources must not store the result of this one.
-        let snapshot = assembly.snapshot(None, ReadMode::Unstored)?;
+        let snapshot = assembly.snapshot(None, &|_| None, ReadMode::Unstored)?;
         if let Some(failure) = assembly.failures().into_iter().next() {
             return Err(failure.into());
         }

@@ -32,8 +32,9 @@ mod rest;
 mod rows;
 mod secrets;
 mod sparse;
-mod stuck;
 #[cfg(all(feature = "schema", feature = "steering"))]
+mod stale_hosts;
+mod stuck;
 mod tenants;
 #[cfg(feature = "testing")]
 mod testing;

@@ -5,6 +5,7 @@
 //! The reader follows the table to a depth of 64, and skips all other fields. `coverage_tests.rs` fails if the schema gets a
 //! field for a cluster or secret that is neither in the table nor listed as ignored.
 
+pub(crate) mod access;
 pub(crate) mod chain_match;
 mod cluster;
 mod code;

@@ -1,5 +1,6 @@
 //! Examples of each rule. `conditions.rs` has the rarer cases, and `random.rs` tests the property behind them.
 
+mod access_rules;
 mod conditions;
 mod exposure;
 mod random;

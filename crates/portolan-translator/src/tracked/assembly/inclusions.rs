@@ -69,6 +69,10 @@ impl Inclusions {
         Ok(former)
     }
 
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
     pub(crate) fn get(&self, part: InstanceId) -> Option<&Inclusion> {
         self.all.get(&part)
     }

@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use portolan_core::internal::catch_panic;
@@ -213,6 +213,7 @@ impl Evaluation {
             last_good,
             for_new_groups,
             published_instead: OnceLock::new(),
+            has_outdated_rules: AtomicBool::new(false),
         };
         mark_endpoint_functions(&run);
         run

@@ -3,6 +3,7 @@
 //! No function of the user runs under a lock of this file, and no run is dropped under one.
 
 pub(super) mod evaluation;
+mod lagging;
 pub(super) mod reads;
 pub(super) mod run;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 use portolan_core::internal::{FastHasher, lock, unpoisoned};
 use portolan_core::{Pool, SnapshotBuilder};
 
+use self::lagging::LaggingGroups;
 use self::reads::{Expiry, Index, Reads};
 use self::run::Run;
 use super::part::FunctionId;
@@ -36,6 +38,7 @@ pub(crate) struct Graph {
     newest: Mutex<Newest>,
     functions: Mutex<Map<(FunctionId, Role), Arc<Function>>>,
     pub(crate) pool: Arc<Pool>,
+    pub(crate) lagging: LaggingGroups,
 }
 
 #[derive(Default)]

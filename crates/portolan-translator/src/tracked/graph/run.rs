@@ -1,6 +1,6 @@
 //! The result of one call of a function.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
@@ -48,6 +48,8 @@ pub(crate) struct Run {
     pub(crate) for_new_groups: Option<Arc<Self>>,
     /// Set when a group has published a snapshot that holds this run back: the run that the group has instead, if any.
     pub(crate) published_instead: OnceLock<Option<Arc<Self>>>,
+    /// Set when a group has closed a host with this last good run. A group that starts later has no older rules to compare with.
+    pub(crate) has_outdated_rules: AtomicBool,
 }
 
 /// A call of `include` or `include_value`.
@@ -67,6 +69,12 @@ impl Run {
 
     pub(crate) fn has_error_or_repeats_last_good(&self) -> bool {
         self.error().is_some() || self.fallback_cause.is_some()
+    }
+
+    /// Whether the function has returned a value with content, unlike `()`.
+    pub(crate) fn has_value(&self) -> bool {
+        let value = self.outcome.0.as_ref();
+        value.is_ok_and(|value| size_of_val::<dyn Value>(&**value) > 0)
     }
 
     pub(crate) fn value<T: Clone + 'static>(&self) -> Result<T, PartError> {

@@ -65,6 +65,16 @@ impl LastHeld {
             pieces: holds.pieces.keys().cloned().collect(),
         }
     }
+
+    /// Whether the piece was held, by itself or with its resource.
+    pub(crate) fn contains(&self, piece: &Piece) -> bool {
+        self.pieces.contains(piece) || self.pieces.contains(&piece.resource())
+    }
+
+    /// The change of the parts' result since then.
+    pub(crate) fn change_to<'a>(&'a self, built: &'a Snapshot, mode: ReadMode<'a>) -> Pieces<'a> {
+        Pieces::in_mode(&self.built, built, mode)
+    }
 }
 
 /// The held pieces of one resource.
@@ -86,7 +96,7 @@ fn held_resources<'a>(
     last_held: Option<&LastHeld>,
     references: ReadMode<'_>,
 ) -> BTreeMap<Key, HeldResource<'a>> {
-    let since_last = last_held.map(|last| (last, Pieces::in_mode(&last.built, built, references)));
+    let since_last = last_held.map(|last| (last, last.change_to(built, references)));
     let mut resources = BTreeMap::new();
     for (piece, cause) in pieces {
         let held = resources.entry(piece.key()).or_insert(HeldResource {

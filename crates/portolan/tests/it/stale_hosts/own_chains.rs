@@ -1,0 +1,168 @@
+//! Each tenant has a filter chain of its own, with the operator's rule in it.
+
+use portolan::prelude::*;
+use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
+use portolan::types::envoy::config::listener::v3::{FilterChain, Listener};
+use portolan::types::envoy::config::route::v3::VirtualHost;
+use portolan::types::prost::Message;
+
+use super::gateway::{
+    Clients, Gateway, Mistake, SHARED, SITE, SITES, address, chain, edit_shared, edit_site,
+    set_mistake,
+};
+
+const GROUP: &str = "edge";
+
+/// The sites whose chain needs a certificate that does not exist.
+const AWAITS_CERTIFICATE: Table<()> = Table::new("awaits a certificate");
+
+/// Adds the route configuration of a site, and names its chain too.
+const OWN_ROUTES: Part = Part::new("own routes", |domain, model, out| {
+    model.name_filter_chain(domain);
+    model.name_virtual_host(domain);
+    out.add(&build::route_configuration(
+        domain,
+        [model.include_value(SITE, domain)?],
+    ))?;
+    Ok(())
+});
+
+const CHAIN: Part<FilterChain> = Part::new("chain", |domain, model, _| {
+    model.name_filter_chain(domain);
+    Ok(chain_of(domain, "routes", model))
+});
+
+fn chain_of(domain: &str, routes: &str, model: &Reader) -> FilterChain {
+    let blocked = &model.get(SHARED, "").unwrap().chains["*"];
+    let chain = chain(domain, routes, blocked, 0).with_name(domain);
+    if model.contains(AWAITS_CERTIFICATE, domain) {
+        return chain.with_tls(&build::downstream_tls("not-issued"));
+    }
+    chain
+}
+
+async fn start(translator: Tracked<String>) -> Gateway {
+    let gateway = Gateway::of(translator, &[GROUP]);
+    let first = |model: &mut Tables| {
+        set_blocked(model, []);
+        set_mistake(model, "a.test", None);
+        set_mistake(model, "b.test", None);
+    };
+    gateway.edit(first).await.unwrap();
+    gateway
+}
+
+fn set_blocked(model: &mut Tables, clients: impl Into<Clients>) {
+    edit_shared(model, |shared| {
+        _ = shared.chains.insert("*", clients.into())
+    });
+}
+
+/// The named chains lead to one route configuration, which a plain listener uses too.
+fn with_shared_routes() -> Tracked<String> {
+    Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        let (mut hosts, mut chains) = (Vec::<VirtualHost>::new(), Vec::new());
+        for domain in model.keys(SITES, "") {
+            hosts.extend(model.include_last_good(SITE, domain).ok());
+            chains.push(model.include_value(CHAIN, domain)?);
+        }
+        out.add(&build::route_configuration("routes", hosts))?
+            .add(&build::listener("ingress", address(), chains))?
+            .add(&build::http_listener(
+                "plain",
+                "127.0.0.1:8081".parse()?,
+                "routes",
+            ))?;
+        Ok(())
+    })
+}
+
+#[tokio::test]
+async fn a_host_with_its_own_route_configuration_is_closed_and_holds_no_chain() {
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        let mut chains = Vec::new();
+        for domain in model.keys(SITES, "") {
+            model.include(OWN_ROUTES, domain);
+            chains.push(chain_of(domain, domain, model));
+        }
+        out.add(&build::listener("ingress", address(), chains))?;
+        Ok(())
+    });
+    for mistake in [Mistake::Fails, Mistake::Denied] {
+        let gateway = start(translator.clone()).await;
+        gateway
+            .edit(|model| set_mistake(model, "a.test", Some(mistake)))
+            .await
+            .unwrap();
+        assert_eq!(gateway.get(GROUP, "a.test", "ann"), 200);
+        gateway
+            .edit(|model| set_blocked(model, ["eve"]))
+            .await
+            .unwrap();
+        assert_eq!(gateway.get(GROUP, "b.test", "eve"), 403, "{mistake:?}");
+        assert_eq!(gateway.get(GROUP, "a.test", "eve"), 403, "{mistake:?}");
+        assert_eq!(gateway.get(GROUP, "a.test", "ann"), 404, "{mistake:?}");
+        gateway
+            .edit(|model| set_mistake(model, "a.test", None))
+            .await
+            .unwrap();
+        assert_eq!(gateway.get(GROUP, "a.test", "ann"), 200);
+    }
+}
+
+#[tokio::test]
+async fn a_denied_chain_holds_no_other_host_and_is_closed_when_it_misses_a_shared_rule() {
+    let gateway = start(with_shared_routes()).await;
+    gateway
+        .edit(|model| model.insert(AWAITS_CERTIFICATE, "a.test", ()))
+        .await
+        .unwrap();
+    let block =
+        |model: &mut Tables| edit_site(model, "b.test", |site| site.blocked = ["bob"].into());
+    gateway.edit(block).await.unwrap();
+    assert_eq!(gateway.get(GROUP, "b.test", "bob"), 403);
+    assert_eq!(gateway.get(GROUP, "a.test", "eve"), 200);
+
+    gateway
+        .edit(|model| set_blocked(model, ["eve"]))
+        .await
+        .unwrap();
+    assert_eq!(gateway.get(GROUP, "a.test", "eve"), 0);
+    assert_eq!(gateway.get(GROUP, "b.test", "eve"), 403);
+    assert_eq!(gateway.get(GROUP, "b.test", "ann"), 200);
+    let status = gateway.0.part_status(CHAIN, "a.test").to_string();
+    assert!(status.contains("is closed"), "{status}");
+
+    gateway
+        .edit(|model| model.remove(AWAITS_CERTIFICATE, "a.test"))
+        .await
+        .unwrap();
+    assert_eq!(gateway.get(GROUP, "a.test", "ann"), 200);
+}
+
+#[tokio::test]
+async fn only_the_chain_without_its_certificate_is_left_out_so_the_challenge_is_served() {
+    let gateway = start(with_shared_routes()).await;
+    let add = |model: &mut Tables| {
+        set_mistake(model, "c.test", None);
+        model.insert(AWAITS_CERTIFICATE, "c.test", ());
+    };
+    gateway.edit(add).await.unwrap();
+    let snapshot = gateway.snapshot(GROUP);
+    let listener = snapshot
+        .lookup(&well_known::LISTENER, "ingress")
+        .present()
+        .unwrap();
+    let chains = Listener::decode(listener.body()).unwrap().filter_chains;
+    assert_eq!(
+        Vec::from_iter(chains.iter().map(|chain| &chain.name)),
+        ["a.test", "b.test"]
+    );
+    // The new host, which would have the route for the challenge, is reachable through another chain.
+    assert_eq!(
+        super::gateway::status(&snapshot, "a.test", "c.test", "ann"),
+        Some(200)
+    );
+    let error = gateway.0.part_status(CHAIN, "c.test").error.unwrap();
+    assert!(error.message().contains("not-issued"), "{error}");
+}
