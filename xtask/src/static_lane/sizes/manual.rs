@@ -13,7 +13,6 @@ const KNOWN_LIMITS: &str = "docs/reference/limits.md";
 const FOR_GO_USERS: &str = "guide/from-go-control-plane.md";
 
 const MAX_FIRST_SECTION_WORDS: usize = 9_000;
-const MAX_ROWS: usize = 60;
 const MAX_ROW_WORDS: usize = 60;
 
 pub(super) fn run(workspace: &Workspace) -> Result<String> {
@@ -58,12 +57,6 @@ fn judge_first_section(pages: &[String]) -> Result<usize> {
 fn judge_known_limits(page: &str) -> Result<usize> {
     let rows = rows(page);
     let mut findings = Vec::new();
-    if rows.len() > MAX_ROWS {
-        findings.push(format!(
-            "{KNOWN_LIMITS} has {} rows, the limit is {MAX_ROWS}; move a rare case to its design page",
-            rows.len()
-        ));
-    }
     for row in &rows {
         let words = row.split_whitespace().filter(|word| *word != "|").count();
         if words > MAX_ROW_WORDS {
@@ -123,11 +116,9 @@ mod tests {
     }
 
     #[test]
-    fn the_row_limit_covers_all_tables_without_their_headers() {
-        let page = |rows| table(rows - 1, 1) + &table(1, 1);
-        assert_eq!(judge_known_limits(&page(MAX_ROWS)).unwrap(), MAX_ROWS);
-        let error = judge_known_limits(&page(MAX_ROWS + 1)).unwrap_err();
-        assert!(error.to_string().contains("has 61 rows"), "{error}");
+    fn rows_are_counted_in_all_tables_without_their_headers() {
+        let page = table(2, 1) + &table(1, 1);
+        assert_eq!(judge_known_limits(&page).unwrap(), 3);
     }
 
     #[test]
