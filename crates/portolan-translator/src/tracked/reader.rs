@@ -152,6 +152,9 @@ impl Reader {
     /// A finding, a NACK or a quarantine of the host then appears in the [status](crate::Publisher::part_status) of these parts, and
     /// one of another host does not.
     ///
+    /// While the host keeps an old version, it holds no change of a shared listener or route configuration. It is closed instead if
+    /// such a change can admit other clients. A stale host without a name holds the change, and the call that made it fails.
+    ///
     /// All virtual hosts and filter chains that one part names wait together: while a finding holds a change of one, the others keep their
     /// published version too. So name the pieces of one host in one part, and those of different hosts in different parts.
     ///
