@@ -31,7 +31,8 @@ fn move_rule(model: &mut Tables) {
 
 /// Connects a client that ACKs each response while the returned flag is set.
 async fn connect(gateway: &Gateway) -> watch::Sender<bool> {
-    let client = Delta::open(gateway.0.xds().ads(), ALL, &[well_known::LISTENER]);
+    let types = [well_known::LISTENER];
+    let client = Delta::open(gateway.0.xds().ads(), ALL, &types);
     let mut client = client.await.unwrap().reading_ahead();
     client.subscribe(&well_known::ROUTE, &["routes"]);
     let (flag, mut is_answering) = watch::channel(true);
