@@ -6,12 +6,36 @@
 use std::collections::BTreeSet;
 
 use portolan_core::Resource;
-use portolan_core::well_known::LISTENER;
+use portolan_core::internal::protobuf;
+use portolan_core::well_known::{LISTENER, ROUTE};
 
 use super::paths::Stop;
 use super::{NEW, OLD, Piece, Pieces};
+use crate::references::schema::ROUTES;
+use crate::references::schema::routing::ROUTE_MATCH;
+use crate::wire;
+
+/// The path at which an ACME server looks for the answer to its challenge (RFC 8555, section 8.3).
+const CHALLENGE_PATH: &[u8] = b"/.well-known/acme-challenge";
 
 impl Pieces<'_> {
+    /// Whether a virtual host answers an ACME challenge, and is new or has no other change.
+    #[must_use]
+    pub fn only_adds_challenge(&self, host: &Piece) -> bool {
+        let [old, new] = self.contents(host);
+        let Some([new]) = new.as_deref().filter(|_| host.type_url == ROUTE) else {
+            return false;
+        };
+        if !protobuf::repeated(new, ROUTES.1).any(is_challenge) {
+            return false;
+        }
+        match old.as_deref() {
+            None => true,
+            Some([old]) => without_challenges(old) == without_challenges(new),
+            Some(_) => false,
+        }
+    }
+
     /// Whether a tenant's piece can wait without the shared pieces around it.
     pub(super) fn can_wait_alone(&self, piece: &Piece) -> bool {
         // The members of a pending entry are unknown, so none of them can be closed.
@@ -56,4 +80,18 @@ impl Pieces<'_> {
     fn changes_match(&self, chain: &Piece) -> bool {
         self.is_in_old(chain) && self.claims_of(OLD, chain) != self.claims_of(NEW, chain)
     }
+}
+
+/// The other fields of a virtual host, and its other routes.
+fn without_challenges(host: &[u8]) -> Option<(Vec<u8>, Vec<&[u8]>)> {
+    let (rest, mut routes) = wire::take(host, &[ROUTES.1])?;
+    routes.retain(|route| !is_challenge(route));
+    Some((rest, routes))
+}
+
+fn is_challenge(route: &[u8]) -> bool {
+    protobuf::repeated(route, ROUTE_MATCH.1).any(|matcher| {
+        let mut windows = matcher.windows(CHALLENGE_PATH.len());
+        windows.any(|window| window == CHALLENGE_PATH)
+    })
 }

@@ -2,13 +2,12 @@
 
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan::types::envoy::config::listener::v3::{FilterChain, Listener};
+use portolan::types::envoy::config::listener::v3::FilterChain;
 use portolan::types::envoy::config::route::v3::VirtualHost;
-use portolan::types::prost::Message;
 
 use super::gateway::{
     Clients, Gateway, Mistake, SHARED, SITE, SITES, address, chain, edit_shared, edit_site,
-    set_mistake,
+    set_mistake, status,
 };
 
 const GROUP: &str = "edge";
@@ -142,27 +141,50 @@ async fn a_denied_chain_holds_no_other_host_and_is_closed_when_it_misses_a_share
 
 #[tokio::test]
 async fn only_the_chain_without_its_certificate_is_left_out_so_the_challenge_is_served() {
-    let gateway = start(with_shared_routes()).await;
+    const CHALLENGE: &str = ".well-known/acme-challenge/";
+    const BOTH: Part<(VirtualHost, Option<FilterChain>)> = Part::new("both", |domain, model, _| {
+        model.name_virtual_host(domain);
+        model.name_filter_chain(domain);
+        let mut host = model.include_value(SITE, domain)?;
+        if !model.contains(AWAITS_CERTIFICATE, domain) {
+            return Ok((host, None));
+        }
+        host.routes.insert(
+            0,
+            build::direct_response(format!("/{CHALLENGE}"), 201, "token"),
+        );
+        Ok((host, Some(chain_of(domain, "routes", model))))
+    });
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        let (mut hosts, mut chains) = (Vec::new(), vec![chain("*", "routes", &Clients::new(), 0)]);
+        for domain in model.keys(SITES, "") {
+            let (host, own_chain) = model.include_last_good(BOTH, domain)?;
+            hosts.push(host);
+            chains.extend(own_chain);
+        }
+        out.add(&build::route_configuration("routes", hosts))?
+            .add(&build::listener("ingress", address(), chains))?;
+        Ok(())
+    });
+    let gateway = start(translator).await;
     let add = |model: &mut Tables| {
-        set_mistake(model, "c.test", None);
-        model.insert(AWAITS_CERTIFICATE, "c.test", ());
+        set_mistake(model, "new.test", None);
+        edit_site(model, "b.test", |site| site.blocked = ["bob"].into());
+        for domain in ["a.test", "b.test", "new.test"] {
+            model.insert(AWAITS_CERTIFICATE, domain, ());
+        }
     };
     gateway.edit(add).await.unwrap();
     let snapshot = gateway.snapshot(GROUP);
-    let listener = snapshot
-        .lookup(&well_known::LISTENER, "ingress")
-        .present()
-        .unwrap();
-    let chains = Listener::decode(listener.body()).unwrap().filter_chains;
-    assert_eq!(
-        Vec::from_iter(chains.iter().map(|chain| &chain.name)),
-        ["a.test", "b.test"]
-    );
-    // The new host, which would have the route for the challenge, is reachable through another chain.
-    assert_eq!(
-        super::gateway::status(&snapshot, "a.test", "c.test", "ann"),
-        Some(200)
-    );
-    let error = gateway.0.part_status(CHAIN, "c.test").error.unwrap();
-    assert!(error.message().contains("not-issued"), "{error}");
+    // The host `b.test` has another change, which may rely on its chain.
+    for (domain, expected) in [("a.test", 201), ("new.test", 201), ("b.test", 200)] {
+        assert_eq!(
+            status(&snapshot, "", domain, CHALLENGE),
+            Some(expected),
+            "{domain}"
+        );
+        assert_eq!(gateway.get(GROUP, domain, "ann"), 0, "{domain}");
+        let error = gateway.0.part_status(BOTH, domain).error.unwrap();
+        assert!(error.message().contains("not-issued"), "{error}");
+    }
 }
