@@ -6,6 +6,7 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use portolan_analysis::pieces::{AccessChange, Piece, Pieces};
@@ -140,14 +141,8 @@ impl Closing<'_> {
                 continue;
             };
             let has_new_rules = || !access.changed_rules(piece).is_empty();
-            let must_close = if change.was_closed(piece) {
-                true
-            } else if published.is_some() {
-                let has_new_rules = has_new_rules();
-                if has_new_rules {
-                    holds.outdated_runs.push(last_good.run.clone());
-                }
-                has_new_rules
+            let must_close = if published.is_some() {
+                change.was_closed(piece) || has_new_rules()
             } else {
                 let [published_resource, _] = change.contents(&piece.resource());
                 let has_moved =
@@ -158,6 +153,7 @@ impl Closing<'_> {
             if must_close {
                 closed.insert(piece.clone());
                 holds.hold(piece.clone(), last_good.cause);
+                holds.outdated_runs.push(Arc::clone(last_good.run));
             }
         }
     }

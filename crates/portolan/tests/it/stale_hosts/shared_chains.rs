@@ -147,6 +147,17 @@ async fn a_group_that_starts_during_an_edit_closes_the_host_only_if_the_others_w
 }
 
 #[tokio::test]
+async fn a_closed_host_stays_closed_for_new_groups_when_its_mistake_changes() {
+    let gateway = with_stale_host(&[ALL], Mistake::Fails).await;
+    gateway.edit(revoke).await.unwrap();
+    let another = |model: &mut Tables| set_mistake(model, "a.test", Some(Mistake::RuleFails));
+    gateway.edit(another).await.unwrap();
+    gateway.edit(move_rule).await.unwrap();
+    gateway.serve("4 new").await;
+    assert_eq!(gateway.get("4 new", "a.test", "eve"), 404);
+}
+
+#[tokio::test]
 async fn a_stored_host_is_closed_by_a_rule_that_changed_during_the_restart_and_stays_closed() {
     for mistake in MISTAKES {
         let mut gateway = with_stale_host(&[ALL], mistake).await;
