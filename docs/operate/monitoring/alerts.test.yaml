@@ -226,18 +226,6 @@ tests:
     - exp_labels: { severity: critical, cause: gate_denied }
       exp_annotations: { summary: "2 groups keep their last good configuration: gate_denied" }
   - { alertname: PortolanModelDenied, eval_time: 60m }
-- name: a gate repairs a snapshot
-  interval: 1m
-  input_series:
-  - { series: 'portolan_stuck_groups{cause="repaired"}', values: 0x9 2x19 0x40 }
-  alert_rule_test:
-  - { alertname: PortolanResourcesRepaired, eval_time: 19m }
-  - alertname: PortolanResourcesRepaired
-    eval_time: 20m
-    exp_alerts:
-    - exp_labels: { severity: warning }
-      exp_annotations: { summary: "A gate holds resources of 2 groups back" }
-  - { alertname: PortolanResourcesRepaired, eval_time: 60m }
 - name: a part of a tracked translator fails
   interval: 1m
   input_series:

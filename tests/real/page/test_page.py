@@ -29,7 +29,6 @@ CAUSES = [
     (with_cluster("torn"), FAULT, '"torn"', GOOD),
     (with_cluster("missing"), "The source is invalid", "no such Cluster", GOOD),
     (with_cluster("forbidden"), "The source is invalid", "<b>forbidden</b>", GOOD),
-    (with_cluster("unapproved"), "A part of the source is invalid", "no approval", GOOD),
     (
         [("try", "edge", *SERVICES[:5], *[f"{name}*0" for name in SERVICES[5:]])],
         "A mass deletion is denied",

@@ -1,10 +1,9 @@
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Resource, SnapshotWriter};
 use portolan_translator::{
-    Change, Gate, GateError, MassDeletion, Outcome, Proposal, PublishReport, Repairs, Stage,
+    Change, Gate, GateError, MassDeletion, Outcome, Proposal, PublishReport, Stage,
 };
 
-use crate::bed::{Bed, Model, message};
+use crate::bed::{Bed, Model};
 
 fn mass_deletion(report: &PublishReport) -> Option<&MassDeletion> {
     match &report.outcome {
@@ -155,66 +154,4 @@ async fn a_snapshot_is_not_published_if_a_gate_panics() {
             ..
         }
     ));
-}
-
-/// Removes the cluster `invalid`, and replaces `legacy` once.
-#[derive(Debug)]
-struct Repairing;
-
-impl Gate<String> for Repairing {
-    fn repair(&self, proposal: &Proposal<'_, String>, repairs: &mut Repairs) {
-        for resource in proposal.upserts() {
-            match (resource.name().as_str(), proposal.previous()) {
-                ("invalid", _) => repairs.remove(resource, "no port"),
-                ("legacy", Some(_)) => repairs.revert(resource, "old syntax"),
-                ("legacy", None) => {
-                    let converted = Resource::builder(CLUSTER, "legacy", message("converted"));
-                    repairs.replace(&converted.build().unwrap(), "old syntax");
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn check(&self, _: &Proposal<'_, String>) -> Result<(), GateError> {
-        Ok(())
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn repairs_let_other_resources_pass_and_are_reported_until_the_model_is_corrected() {
-    let no_endpoints =
-        |_: &Model, _: &String, _: &mut portolan_core::SnapshotBuilder| Ok::<_, GateError>(());
-    let bed = Bed::with(|builder| {
-        builder
-            .with_gate(Repairing)
-            .with_endpoint_translator(no_endpoints)
-    });
-    bed.node_connects("edge");
-    for change in [Change::config(), Change::endpoints()] {
-        bed.publisher
-            .update_with(Model::of(["a", "invalid", "legacy"]), change)
-            .unwrap();
-        bed.publisher.flush().await.unwrap();
-        assert_eq!(bed.served("edge").unwrap(), ["a", "legacy"]);
-        let served = bed.cache.get(&"edge".to_owned()).unwrap();
-        assert_eq!(
-            served.lookup(&CLUSTER, "legacy").present().unwrap().body(),
-            message("converted")
-        );
-        let report = bed.report("edge");
-        let reasons: Vec<_> = report.repairs.iter().map(|repair| &repair.reason).collect();
-        assert_eq!(reasons, ["no port", "old syntax"]);
-    }
-    bed.settle(Model::of(["a"])).await;
-    assert!(bed.report("edge").repairs.is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_mass_deletion_guard_checks_the_repaired_snapshot() {
-    let bed = Bed::with(|builder| builder.with_gate(Repairing));
-    bed.node_connects("edge");
-    bed.settle(Model::of(["a"])).await;
-    bed.settle(Model::of(["invalid"])).await;
-    assert!(mass_deletion(&bed.report("edge")).is_some());
 }

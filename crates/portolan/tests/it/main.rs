@@ -28,6 +28,8 @@ mod refused_secrets;
 mod released;
 #[cfg(feature = "rest")]
 mod rest;
+#[cfg(any(feature = "schema", all(feature = "consistency", feature = "testing")))]
+mod rounds;
 #[cfg(feature = "steering")]
 mod rows;
 mod secrets;

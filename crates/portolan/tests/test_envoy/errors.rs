@@ -6,9 +6,9 @@ use portolan::files::FieldsExt;
 use portolan::prelude::*;
 use portolan::steering::{Steering, Until};
 use portolan::testing::{TestEnvoy, free_address};
-use portolan::translator::{GateError, NoSuchGroup, Proposal, Repairs};
+use portolan::translator::NoSuchGroup;
 use portolan::types::envoy::config::cluster::v3::Cluster;
-use portolan::{AdmissionRequest, Checks, Gate, StreamError};
+use portolan::{AdmissionRequest, Checks, StreamError};
 
 use crate::fixture::{
     Model, TestResult, add_all, assert_fails, body, both_variants, builder, forwarding, responding,
@@ -67,29 +67,6 @@ async fn a_nack_is_an_error_until_the_resource_is_fixed_or_unused() -> TestResul
         }
         assert!(envoy.log().contains("(oops"));
     }
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "needs Envoy"]
-async fn a_repair_by_a_gate_is_an_error() -> TestResult {
-    #[derive(Debug)]
-    struct RemoveAll;
-    impl Gate<String> for RemoveAll {
-        fn repair(&self, proposal: &Proposal<'_, String>, repairs: &mut Repairs) {
-            for resource in proposal.upserts() {
-                repairs.remove(resource, "not today");
-            }
-        }
-        fn check(&self, _: &Proposal<'_, String>) -> Result<(), GateError> {
-            Ok(())
-        }
-    }
-    let mut envoy = start(&builder().with_gate(RemoveAll).start()).await?;
-    assert_fails(
-        envoy.apply(responding(free_address()?, "never")).await,
-        &["a gate removed", "not today"],
-    );
     Ok(())
 }
 

@@ -166,7 +166,7 @@ impl<M, K: GroupKey> TestEnvoy<M, K> {
     /// Only this Envoy's group counts. Unless Envoy has exited, you can continue the test after an error.
     ///
     /// - The translator failed or returned `NoSuchGroup`, or a gate denied the snapshot.
-    /// - A part of a tracked translator failed, or a gate repaired a resource. Envoy has applied the rest.
+    /// - A part of a tracked translator failed. Envoy has applied the rest.
     /// - Envoy NACKed a resource, or exited, or the server denied its stream.
     /// - The translator omits endpoints, routes or a secret that another resource refers to, or Envoy gave up on a
     ///   resource after its initial fetch timeout.

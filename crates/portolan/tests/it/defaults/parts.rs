@@ -1,15 +1,13 @@
 //! The default checks hold single parts of a tracked translator.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use portolan::consistency::schema::RegexLimit;
 use portolan::tracked::{Part, PartState, Reader, Table, Tables, Tracked};
-use portolan::translator::{Gate, GateError, Proposal, Repairs};
+use portolan::translator::MassDeletionGuard;
 use portolan::types::envoy::config::route::v3::{RouteConfiguration, VirtualHost};
 use portolan::types::prost::Message;
 
 use super::*;
+use crate::rounds::Rounds;
 
 /// The domain and the cluster of each site.
 const SITES: Table<(String, String)> = Table::new("sites");
@@ -95,20 +93,6 @@ async fn only_the_host_that_leaves_a_working_cluster_is_held() {
     assert!(error.contains("with_external"), "{error}");
 }
 
-/// Counts the snapshots that reach the gates.
-#[derive(Debug)]
-struct Rounds(Arc<AtomicUsize>);
-
-impl Gate<String> for Rounds {
-    fn repair(&self, _: &Proposal<'_, String>, _: &mut Repairs) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn check(&self, _: &Proposal<'_, String>) -> Result<(), GateError> {
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn one_round_of_the_checks_finds_all_invalid_hosts() {
     let names = Vec::from_iter((0..250).map(|at| format!("s{at}")));
@@ -125,13 +109,16 @@ async fn one_round_of_the_checks_finds_all_invalid_hosts() {
         (tracked(), Vec::from_iter(duplicates)),
     ];
     for (at, (builder, mistakes)) in cases.into_iter().enumerate() {
-        let rounds = Arc::new(AtomicUsize::new(0));
-        let plane = builder.with_gate(Rounds(Arc::clone(&rounds))).start();
+        let rounds = Rounds::default();
+        let guard = rounds.counting(Some(MassDeletionGuard::default()));
+        let plane = builder
+            .with_publish_loop(|stages| stages.with_mass_deletion_guard(guard))
+            .start();
         let mut valid = Vec::from_iter(names.iter().map(|name| (&**name, &**name, "web")));
         valid.push(("owner", "owned", "web"));
         set(&plane, &valid).await;
 
-        rounds.store(0, Ordering::Relaxed);
+        rounds.take();
         set(
             &plane,
             &[&mistakes[..], &[("owner", "owned", "api")]].concat(),
@@ -142,7 +129,7 @@ async fn one_round_of_the_checks_finds_all_invalid_hosts() {
             names.iter().all(|name| has_failed(&plane, name)),
             "case {at}"
         );
-        assert_eq!(rounds.load(Ordering::Relaxed), 2, "case {at}");
+        assert_eq!(rounds.take(), 2, "case {at}");
     }
 }
 

@@ -13,7 +13,7 @@ use portolan::core::{ResourceBuilder, Snapshot, TypeUrl};
 use portolan::prelude::*;
 use portolan::resources::TypedResource;
 use portolan::translator::{
-    BoxError, Feed, Gate, GateError, ModelSource, Proposal, PublishError, PublishReport, Repairs,
+    BoxError, Feed, Gate, GateError, ModelSource, Proposal, PublishError, PublishReport,
 };
 use portolan::types::envoy::config::route::v3::VirtualHost;
 use serde_json::Value;
@@ -181,7 +181,7 @@ pub(super) async fn get(routes: &Router, path: &str) -> Value {
     serde_json::from_slice(&body).unwrap()
 }
 
-/// Denies a snapshot with the cluster `forbidden`, and leaves out the cluster `reverted`.
+/// Denies a snapshot with the cluster `forbidden`.
 #[derive(Debug)]
 pub(super) struct ByName;
 
@@ -190,15 +190,6 @@ impl Gate<String> for ByName {
         match proposal.next().lookup(&CLUSTER, "forbidden").present() {
             Some(_) => Err(GateError::new("this name is reserved")),
             None => Ok(()),
-        }
-    }
-
-    fn repair(&self, proposal: &Proposal<'_, String>, repairs: &mut Repairs) {
-        for resource in proposal
-            .upserts()
-            .filter(|r| r.name().as_str() == "reverted")
-        {
-            repairs.revert(resource, "not approved");
         }
     }
 }

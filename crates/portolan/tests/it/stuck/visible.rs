@@ -139,7 +139,6 @@ async fn each_failure_of_a_translation_is_shown_until_its_repair() {
         (emptied, "endpoint_loss", "denied", "leaves 5 of 12 endpoints", json!(false)),
         (good().with_missing_routes(), "inconsistent", "denied", "no-such-routes", json!(false)),
         (cluster("forbidden"), "gate_denied", "denied", "this name is reserved", json!(true)),
-        (cluster("reverted"), "repaired", "unchanged", "not approved", Value::Null),
     ];
     for (model, cause, outcome, reason, frozen) in table {
         watched!(watched);
@@ -147,7 +146,7 @@ async fn each_failure_of_a_translation_is_shown_until_its_repair() {
         watched.expect_no_problem(&series).await;
 
         let result = watched.plane.publish(model).await;
-        assert_eq!(result.is_ok(), cause == "repaired", "{cause}");
+        assert!(result.is_err(), "{cause}");
         let problem = watched.problem(cause, reason, &series).await;
         assert_eq!(
             (&problem["groups"], &problem["frozen"]),

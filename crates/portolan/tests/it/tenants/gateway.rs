@@ -2,7 +2,6 @@
 //! hosts whose keys start with `tls-` are not in the shared one.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -11,11 +10,13 @@ use portolan::consistency::schema::Validator;
 use portolan::prelude::*;
 use portolan::steering::Steering;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan::translator::{DebounceConfig, Gate, GateError, MassDeletionGuard, Proposal, Repairs};
+use portolan::translator::{DebounceConfig, MassDeletionGuard};
 use portolan::types::envoy::config::listener::v3::{FilterChain, Listener};
 use portolan::types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use portolan::types::prost::Message;
 use portolan_harness::Identity;
+
+use crate::rounds::Rounds;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Host {
@@ -201,20 +202,6 @@ pub(super) fn add_tenant(model: &mut Tables, name: &str, cert: Option<usize>) {
 /// Serves the group `edge`.
 pub(super) struct Gateway(pub(super) ControlPlane<Tables, String>, Rounds);
 
-/// Counts the snapshots that reach the checks.
-#[derive(Clone, Debug, Default)]
-struct Rounds(Arc<AtomicUsize>);
-
-impl Gate<String> for Rounds {
-    fn check(&self, _: &Proposal<'_, String>) -> Result<(), GateError> {
-        Ok(())
-    }
-
-    fn repair(&self, _: &Proposal<'_, String>, _: &mut Repairs) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
 impl Gateway {
     pub(super) fn new(quarantines: bool) -> Self {
         Self::with_guard(quarantines, None)
@@ -225,14 +212,10 @@ impl Gateway {
             .with_max(Duration::ZERO)
             .with_endpoint_max(Duration::ZERO);
         let rounds = Rounds::default();
-        let gate = rounds.clone();
+        let guard = rounds.counting(guard);
         let mut builder = ControlPlane::builder(NodeCluster::default(), translator())
             .with_checks(Checks::strict().with_schema(Validator::new()))
-            .with_publish_loop(move |it| {
-                it.with_debounce(at_once)
-                    .with_mass_deletion_guard(guard)
-                    .with_gate(gate)
-            });
+            .with_publish_loop(move |it| it.with_debounce(at_once).with_mass_deletion_guard(guard));
         if quarantines {
             builder = builder.with_steering(Steering::builder().with_quarantine().with_quorum(1));
         }
@@ -262,9 +245,9 @@ impl Gateway {
 
     /// The number of snapshots that the edit passes to the checks.
     pub(super) async fn rounds(&self, edit: impl FnOnce(&mut Tables)) -> usize {
-        self.1.0.store(0, Ordering::Relaxed);
+        self.1.take();
         self.edit(edit).await;
-        self.1.0.load(Ordering::Relaxed)
+        self.1.take()
     }
 
     pub(super) async fn serve(&self, group: &str) {

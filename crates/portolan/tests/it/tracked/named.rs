@@ -1,16 +1,14 @@
 //! Holds in a group whose parts name their virtual hosts.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use portolan::consistency::Checks;
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan::translator::{Gate, GateError, Proposal, Repairs};
+use portolan::translator::MassDeletionGuard;
 use portolan::types::envoy::config::route::v3::{Route, RouteConfiguration, VirtualHost};
 use portolan::types::prost::Message;
 
 use super::bed::address;
+use crate::rounds::Rounds;
 
 /// The cluster of each rule of the host `shop`.
 const RULES: Table<&str> = Table::new("rules");
@@ -55,20 +53,6 @@ const NAMER: Part = Part::new("namer", |key, model, _| {
     Ok(())
 });
 
-/// Counts the snapshots that reach the checks.
-#[derive(Clone, Debug, Default)]
-struct Rounds(Arc<AtomicUsize>);
-
-impl Gate<String> for Rounds {
-    fn check(&self, _: &Proposal<'_, String>) -> Result<(), GateError> {
-        Ok(())
-    }
-
-    fn repair(&self, _: &Proposal<'_, String>, _: &mut Repairs) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
 /// Publishes the first model of the group `edge`, whose listener uses the route configuration `http`.
 async fn start(configurations: &[(&str, &'static str)]) -> (ControlPlane<Tables, String>, Rounds) {
     let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
@@ -82,10 +66,10 @@ async fn start(configurations: &[(&str, &'static str)]) -> (ControlPlane<Tables,
         Ok(())
     });
     let rounds = Rounds::default();
-    let gate = rounds.clone();
+    let guard = rounds.counting(Some(MassDeletionGuard::default()));
     let plane = ControlPlane::builder(NodeId::default(), translator)
         .with_checks(Checks::strict())
-        .with_publish_loop(|builder| builder.with_gate(gate))
+        .with_publish_loop(|builder| builder.with_mass_deletion_guard(guard))
         .start();
     plane.publisher().serve_group(&"edge".to_owned());
     let first_model = plane.edit(|model| {
@@ -122,9 +106,9 @@ async fn the_holds_are_found_again_when_a_part_names_another_host() {
     let (plane, rounds) = start(&[("main", "http")]).await;
     let denied = plane.edit(|model| model.insert(RULES, "/c", MISSING));
     denied.await.unwrap();
-    rounds.0.store(0, Ordering::Relaxed);
+    rounds.take();
     let named = plane.edit(|model| model.insert(EXTRA_NAME, "", "other"));
     named.await.unwrap();
     // The checks deny the host again, and the snapshot that holds it equals the published one.
-    assert_eq!(rounds.0.load(Ordering::Relaxed), 1);
+    assert_eq!(rounds.take(), 1);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portolan::core::well_known::CLUSTER;
 use portolan::steering::{DecisionStore, MemoryStore, StoreError, StoreFuture};
-use portolan::translator::{BoxError, Feed, Gate, GateError, ModelSource, Proposal, Repairs};
+use portolan::translator::{BoxError, Feed, Gate, GateError, ModelSource, Proposal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -65,7 +65,7 @@ impl DecisionStore for Store {
     }
 }
 
-/// Denies the cluster `forbidden`, and keeps the published routes if there is a cluster `unapproved`.
+/// Denies the cluster `forbidden`.
 #[derive(Debug)]
 pub(crate) struct ByName;
 
@@ -74,19 +74,6 @@ impl Gate<String> for ByName {
         match proposal.next().lookup(&CLUSTER, "forbidden").present() {
             Some(_) => Err(GateError::new("the name <b>forbidden</b> is reserved")),
             None => Ok(()),
-        }
-    }
-
-    fn repair(&self, proposal: &Proposal<'_, String>, repairs: &mut Repairs) {
-        if proposal
-            .next()
-            .lookup(&CLUSTER, "unapproved")
-            .present()
-            .is_some()
-        {
-            for routes in proposal.upserts().filter(|r| r.name().as_str() == "routes") {
-                repairs.revert(routes, "the change has no approval");
-            }
         }
     }
 }
