@@ -1,8 +1,8 @@
 //! The line of code that lets a program publish a denied snapshot.
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, FILTER_CHAIN, LISTENER, SECRET};
 
-use crate::finding::last_field;
+use crate::finding::{last_field, steps};
 use crate::{Finding, FindingKind, Report};
 
 /// The remedy of a regular expression above the proxies' limit.
@@ -16,6 +16,10 @@ pub(crate) const FEWER_REPETITIONS: &str = "use fewer repetitions";
 pub(crate) fn is_about_regex_size(remedy: Option<&str>) -> bool {
     matches!(remedy, Some(SHRINK_REGEX | FEWER_REPETITIONS))
 }
+
+/// The advice for a filter chain whose certificate is missing. Its listener would warm, so the denial is right even during issuance.
+const ISSUE_CERTIFICATE: &str = "if the certificate is not issued yet, publish its ACME challenge first, and then the \
+                      filter chain together with the certificate";
 
 /// The constructor from which a program's checks started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,10 +36,18 @@ pub(crate) enum Origin {
 
 impl Report {
     /// How a program whose resources are correct can publish them despite this finding. `None` if the program has chosen the checks
-    /// that deny it, unless a declaration may be missing.
+    /// that deny it, unless a declaration may be missing or the model has a usual correction.
     #[doc(hidden)]
     #[must_use]
     pub fn way_out(&self, finding: &Finding) -> Option<String> {
+        match (correction(finding), self.exception(finding)) {
+            (Some(correction), Some(exception)) => Some(format!("{correction}; {exception}")),
+            (correction, exception) => correction.map(str::to_owned).or(exception),
+        }
+    }
+
+    /// The call that makes the checks accept the finding.
+    fn exception(&self, finding: &Finding) -> Option<String> {
         let kind = finding.kind();
         if kind == FindingKind::Missing && finding.target() == Some(&CLUSTER) {
             return Some(format!(
@@ -81,5 +93,33 @@ impl Report {
         Some(format!(
             "if your clients accept it, call `with_checks(Checks::{constructor}.{exception})`{place}"
         ))
+    }
+}
+
+/// How a model that lacks a resource on purpose can reach its goal without a denial.
+fn correction(finding: &Finding) -> Option<&'static str> {
+    if finding.kind() != FindingKind::Missing {
+        return None;
+    }
+    let is_below =
+        |field: &str| steps(finding.path()).any(|step| step.split('[').next() == Some(field));
+    let target = finding.target()?;
+    let is_backend =
+        *target == CLUSTER && is_below("route") && !is_below("request_mirror_policies");
+    let is_server_certificate = *target == SECRET
+        && [LISTENER, FILTER_CHAIN].contains(finding.type_url())
+        && is_below("tls_certificate_sds_secret_configs");
+    if is_backend && finding.is_replacement() {
+        Some(
+            "to withdraw the backend, use `build::direct_response`, or set the route's \
+             `cluster_not_found_response_code` to INTERNAL_SERVER_ERROR or NOT_FOUND",
+        )
+    } else if is_backend {
+        // The code does not help if Envoy validates the route's cluster, or if the checks deny each missing resource.
+        Some("to withdraw the backend, use `build::direct_response`")
+    } else if is_server_certificate {
+        Some(ISSUE_CERTIFICATE)
+    } else {
+        None
     }
 }

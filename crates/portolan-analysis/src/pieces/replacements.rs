@@ -3,6 +3,7 @@
 //! A piece has such a field in two cases. A route with the same match, or a TCP proxy, sent its requests to a working cluster, and now
 //! sends at least some to a missing one. Or the piece names a missing cluster more often than before, and a working cluster less often,
 //! which also covers an edited match and the clusters of filters. A new route to a missing cluster replaces nothing.
+//! Neither does a route with `cluster_not_found_response_code`, because that is how a gateway withdraws a backend on purpose.
 //!
 //! A host or chain is often named after its cluster, so one typo changes both names. An added piece is therefore compared with the
 //! removed pieces whose requests it takes over.
@@ -46,7 +47,8 @@ impl Pieces<'_> {
         let removed_by_claim = LazyCell::new(|| self.removed_by_claim(&changed));
         let mut replacements = Vec::new();
         for (piece, change) in &changed {
-            let new = self.cluster_fields(NEW, [piece]);
+            let mut new = self.cluster_fields(NEW, [piece]);
+            let withdrawn_requests = remove_withdrawals(&mut new, &is_missing);
             if !new.keys().any(&is_missing) {
                 continue;
             }
@@ -57,10 +59,20 @@ impl Pieces<'_> {
                 _ => self.cluster_fields(OLD, [piece]),
             };
             let count = |fields: &Fields, cluster: &Name| fields.get(cluster).map_or(0, Vec::len);
+            // A withdrawn route explains the loss of its own cluster, so it must not make another route look like a typo.
+            let count_not_withdrawn = |fields: &Fields, cluster: &Name| {
+                let is_withdrawn = |field: &ClusterField| {
+                    let requests = field.requests.as_ref();
+                    requests.is_some_and(|requests| withdrawn_requests.contains(requests))
+                };
+                let fields = fields.get(cluster).into_iter().flatten();
+                fields.filter(|field| !is_withdrawn(field)).count()
+            };
             let mut loses_working_cluster = false;
             let mut served_requests = BTreeSet::new();
             for (cluster, fields) in old.iter().filter(|(cluster, _)| has_worked(cluster)) {
-                loses_working_cluster |= count(&new, cluster) < fields.len();
+                loses_working_cluster |=
+                    count_not_withdrawn(&new, cluster) < count_not_withdrawn(&old, cluster);
                 served_requests.extend(requests_of(fields));
             }
             for (cluster, fields) in new.iter().filter(|(cluster, _)| is_missing(cluster)) {
@@ -165,6 +177,7 @@ impl Pieces<'_> {
                     path: reference.path().to_owned(),
                     requests: None,
                     is_validated: false,
+                    expects_absence: false,
                 });
             }
         }
@@ -180,6 +193,22 @@ impl Pieces<'_> {
             None => path.to_owned(),
         }
     }
+}
+
+/// Removes the fields that name a missing cluster on purpose, and returns their requests.
+fn remove_withdrawals(
+    fields: &mut Fields,
+    is_missing: impl Fn(&Name) -> bool,
+) -> BTreeSet<Vec<u8>> {
+    let mut requests = BTreeSet::new();
+    fields.retain(|cluster, fields| {
+        if is_missing(cluster) {
+            let withdrawals = fields.extract_if(.., |field| field.expects_absence);
+            requests.extend(withdrawals.filter_map(|field| field.requests));
+        }
+        !fields.is_empty()
+    });
+    requests
 }
 
 fn requests_of(fields: &[ClusterField]) -> BTreeSet<&[u8]> {

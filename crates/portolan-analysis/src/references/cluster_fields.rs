@@ -12,6 +12,7 @@ use crate::wire::{self, Malformed};
 
 const HOST_NAME: At = At("name", 1);
 const ROUTE_MATCH: At = At("match", 1);
+const NOT_FOUND_CODE: At = At("cluster_not_found_response_code", 20);
 
 /// One field with a cluster. Unlike in the facts of a resource, a cluster can occur several times.
 #[derive(Debug)]
@@ -23,6 +24,9 @@ pub(crate) struct ClusterField {
     pub(crate) requests: Option<Vec<u8>>,
     /// Whether Envoy rejects the whole resource without the cluster.
     pub(crate) is_validated: bool,
+    /// Whether the route sets `cluster_not_found_response_code`, and so expects that its cluster may be missing. The default code
+    /// is not encoded, so it does not count.
+    pub(crate) expects_absence: bool,
 }
 
 /// The messages around a position of the walk.
@@ -35,6 +39,7 @@ pub(crate) struct Surroundings<'a> {
     inline_host: Option<&'a [u8]>,
     route_match: &'a [u8],
     forwards: bool,
+    has_not_found_code: bool,
 }
 
 impl<'a> Surroundings<'a> {
@@ -45,6 +50,7 @@ impl<'a> Surroundings<'a> {
             inline_host: None,
             route_match: &[],
             forwards: false,
+            has_not_found_code: false,
         }
     }
 
@@ -66,7 +72,13 @@ impl<'a> Surroundings<'a> {
             self.inline_host = Some(wire::get_bytes(body, HOST_NAME.1)?.unwrap_or_default());
         } else if ptr::eq(message, &schema::ROUTE_ENTRY) {
             self.route_match = wire::get_bytes(body, ROUTE_MATCH.1)?.unwrap_or_default();
-        } else if ptr::eq(message, &schema::ROUTE_ACTION) || ptr::eq(message, &schema::TCP_PROXY) {
+        } else if ptr::eq(message, &schema::ROUTE_ACTION) {
+            self.forwards = true;
+            let code = wire::get_varint(body, NOT_FOUND_CODE.1)?;
+            self.has_not_found_code = code.is_some_and(|code| code != 0);
+        } else if ptr::eq(message, &schema::REQUEST_MIRROR_POLICY) {
+            self.has_not_found_code = false;
+        } else if ptr::eq(message, &schema::TCP_PROXY) {
             self.forwards = true;
         }
         Ok(self)
@@ -80,6 +92,7 @@ impl<'a> Surroundings<'a> {
             path,
             requests: gets_requests.then(|| [host, self.route_match].concat()),
             is_validated: self.forwards && self.validates_clusters,
+            expects_absence: self.forwards && self.has_not_found_code,
         }
     }
 }

@@ -7,6 +7,7 @@ mod missing;
 mod parts;
 mod readiness;
 mod waits;
+mod withdrawals;
 
 use std::net::SocketAddr;
 
