@@ -93,6 +93,10 @@ impl Layer {
         !self.conflicts.is_empty()
     }
 
+    pub(super) fn is_in_conflict(&self, resource: &Resource) -> bool {
+        self.conflicts.contains(&key(resource))
+    }
+
     pub(super) fn conflicts(&self) -> impl Iterator<Item = Found> {
         self.conflicts.iter().flat_map(|key| {
             let definitions = &self.definitions[key];

@@ -8,6 +8,7 @@
 mod bootstrap;
 mod check;
 mod codes;
+mod denials;
 mod deploy;
 mod etcd;
 mod explain;

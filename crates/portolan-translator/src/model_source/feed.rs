@@ -10,6 +10,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::read_requests::ReadRequests;
+use super::status::HeldBack;
 use super::{PartlyInvalid, SourceState, SourceStatus};
 use crate::BoxError;
 use crate::report::error_text::with_causes;
@@ -20,7 +21,7 @@ pub struct Feed<M> {
     sink: Box<dyn FnMut(M) + Send>,
     /// The result of the last update, which applies again if the source is unchanged after an outage.
     content: SourceState,
-    groups: Option<Arc<[String]>>,
+    held_back: HeldBack,
 }
 
 impl<M: Send + 'static> Feed<M> {
@@ -29,7 +30,7 @@ impl<M: Send + 'static> Feed<M> {
             reporter,
             sink: Box::new(sink),
             content: SourceState::Loading,
-            groups: None,
+            held_back: HeldBack::default(),
         }
     }
 
@@ -61,7 +62,8 @@ impl<M: Send + 'static> Feed<M> {
             Err(cancelled) => Err(cancelled.into()),
         };
         let partly = built.as_ref().err().and_then(|error| error.downcast_ref());
-        self.groups = partly.and_then(|partly: &PartlyInvalid| partly.groups.clone());
+        let held_back = partly.map(|partly: &PartlyInvalid| partly.held_back.clone());
+        self.held_back = held_back.unwrap_or_default();
         self.content = match built {
             Ok(model) => {
                 (self.sink)(model);
@@ -80,14 +82,15 @@ impl<M: Send + 'static> Feed<M> {
     #[doc(hidden)]
     pub fn confirm_until(&self, time: Instant) {
         self.reporter
-            .set(self.content.clone(), time, self.groups.clone());
+            .set(self.content.clone(), time, self.held_back.clone());
     }
 
     /// Records an error of a source that recovers without a new attempt. It applies until the next confirmation.
     #[doc(hidden)]
     pub fn report_unavailable(&self, error: &str) {
         let state = SourceState::Unavailable(error.into());
-        self.reporter.set(state, Instant::now(), None);
+        self.reporter
+            .set(state, Instant::now(), HeldBack::default());
     }
 }
 
@@ -139,11 +142,11 @@ impl Reporter {
         self.set(
             SourceState::Unavailable(with_causes(error).into()),
             Instant::now(),
-            None,
+            HeldBack::default(),
         );
     }
 
-    fn set(&self, state: SourceState, time: Instant, groups: Option<Arc<[String]>>) {
+    fn set(&self, state: SourceState, time: Instant, held_back: HeldBack) {
         let mut status = self.status.borrow().clone();
         match (&status.state, &state) {
             (before, after) if before == after => {}
@@ -160,7 +163,7 @@ impl Reporter {
         status.state = state;
         status.read = time;
         status.answered = self.requests.begun();
-        status.groups = groups;
+        status.held_back = held_back;
         self.status.send_replace(status);
     }
 

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::feed::Reporter;
 use super::read_requests::ReadRequests;
+use super::status::HeldBack;
 use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
 #[cfg(feature = "metrics")]
@@ -54,7 +55,8 @@ impl ShownFollower {
         let (cause, reason) = status.problem()?;
         let mut problem = Problem::new(cause, Arc::clone(&source.name), reason, status.lag());
         problem.since = status.confirmed_at;
-        problem.groups = status.groups;
+        problem.withheld = status.held_back.frozen();
+        problem.groups = status.held_back.groups;
         Some(problem)
     }
 
@@ -134,7 +136,7 @@ impl Follower {
             confirmed_at: SystemTime::now(),
             read: Instant::now(),
             answered: None,
-            groups: None,
+            held_back: HeldBack::default(),
         });
         let reporter = Reporter::new(name, status);
         let feed = Feed::new(reporter.clone(), sink);

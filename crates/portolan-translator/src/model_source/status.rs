@@ -1,13 +1,19 @@
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use portolan_core::Name;
+use portolan_core::internal::text::cut_middle;
 use tokio::time::Instant;
 
-use crate::Cause;
+use crate::{Cause, Names, PastDenial};
 
 /// The lag from which a source without an error counts as silent.
 pub(super) const MAX_LAG: Duration = Duration::from_secs(60);
+
+/// The bytes of a reason that precedes the causes of frozen resources. A problem keeps 1,024 characters.
+const MAX_REASON_LEN: usize = 990;
 
 /// Whether the served model is that of its [source](crate::ModelSource).
 #[derive(Clone, Debug)]
@@ -22,8 +28,23 @@ pub struct SourceStatus {
     pub(super) read: Instant,
     /// The newest [request](super::read_sources) that the last result answers. `None` for a source that does not read on request.
     pub(super) answered: Option<u64>,
-    /// The only groups that the invalid content holds back.
+    pub(super) held_back: HeldBack,
+}
+
+/// What the invalid content of a source holds back. Default: all changes of all groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct HeldBack {
+    /// The only affected groups.
     pub(super) groups: Option<Arc<[String]>>,
+    /// If endpoints and secrets pass, the number and the first names of those that do not.
+    frozen: Option<(usize, Vec<Name>)>,
+}
+
+impl HeldBack {
+    pub(super) fn frozen(&self) -> Option<Names> {
+        let (total, first) = self.frozen.as_ref()?;
+        Some(Names::of(*total, first.iter()))
+    }
 }
 
 /// The error of a source that goes on publishing the changes of other groups.
@@ -31,15 +52,42 @@ pub struct SourceStatus {
 #[error("{reason}")]
 pub struct PartlyInvalid {
     reason: String,
-    pub(super) groups: Option<Arc<[String]>>,
+    pub(super) held_back: HeldBack,
 }
 
 impl PartlyInvalid {
-    /// `groups` get no change at all. `None` stands for all groups.
+    /// `groups` keep their configuration. `None` stands for all groups.
     #[must_use]
     pub fn new(reason: String, groups: Option<Vec<String>>) -> Self {
-        let groups = groups.map(Arc::from);
-        Self { reason, groups }
+        let held_back = HeldBack {
+            groups: groups.map(Arc::from),
+            frozen: None,
+        };
+        Self { reason, held_back }
+    }
+
+    /// Records that endpoints and secrets pass in these groups, except for those that the reports withhold.
+    #[must_use]
+    pub fn with_past_denials<'a>(
+        mut self,
+        reports: impl IntoIterator<Item = &'a PastDenial>,
+    ) -> Self {
+        let mut names = BTreeSet::new();
+        let mut most = 0;
+        let mut causes = None;
+        for report in reports {
+            names.extend(report.withheld.first().iter().cloned());
+            // Groups share most names, and a report lists only its first ones. The largest report stands for the others.
+            if report.withheld.total() > most {
+                (most, causes) = (report.withheld.total(), report.causes.as_ref());
+            }
+        }
+        if let Some(causes) = causes {
+            let error = cut_middle(&self.reason, MAX_REASON_LEN - causes.len());
+            self.reason = format!("{error}; {causes}");
+        }
+        self.held_back.frozen = Some((most.max(names.len()), Vec::from_iter(names)));
+        self
     }
 }
 

@@ -1,0 +1,235 @@
+//! The changes that pass invalid files in `portolan serve`, and the blank files that make a folder invalid.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use portolan::core::TypeUrl;
+use portolan::core::well_known::{CLUSTER, ENDPOINT, ROUTE, SECRET};
+use portolan_harness::{Delta, Identity};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::operate::{eventually, serve};
+use crate::serve::{Server, write};
+
+const SERVICES: [&str; 3] = ["api", "db", "web"];
+
+fn put(directory: &Path, file: &str, resources: &Value) {
+    fs::write(directory.join(file), resources.to_string()).unwrap();
+}
+
+/// The clusters of [`SERVICES`], with one endpoint each.
+fn services(ports: [u32; 3]) -> Value {
+    let mut resources = Vec::new();
+    for (name, port) in SERVICES.into_iter().zip(ports) {
+        let address = json!({"socket_address": {"address": "127.0.0.1", "port_value": port}});
+        let endpoints = json!([{"lb_endpoints": [{"endpoint": {"address": address}}]}]);
+        let eds = json!({"eds_config": {"ads": {}}});
+        resources.extend([
+            json!({"@type": CLUSTER.as_str(), "name": name, "type": "EDS", "eds_cluster_config": eds}),
+            json!({"@type": ENDPOINT.as_str(), "cluster_name": name, "endpoints": endpoints}),
+        ]);
+    }
+    resources.into()
+}
+
+/// One host for each cluster. The host `blocked` rejects `/admin`.
+fn routes(clusters: &[&str], blocked: &str) -> Value {
+    let host = |name: &&str| {
+        let mut routes = vec![json!({"match": {"prefix": "/"}, "route": {"cluster": name}})];
+        if *name == blocked {
+            let block = json!({"match": {"prefix": "/admin"}, "direct_response": {"status": 403}});
+            routes.insert(0, block);
+        }
+        json!({"name": name, "domains": [name], "routes": routes})
+    };
+    let hosts = Vec::from_iter(clusters.iter().map(host));
+    json!({"@type": ROUTE.as_str(), "name": "routes", "virtual_hosts": hosts})
+}
+
+/// Routes with a missing cluster, which also restrict the requests for `api`.
+fn invalid_routes() -> Value {
+    routes(&["api", "db", "web", "missing"], "api")
+}
+
+fn certificate(name: &str) -> Value {
+    let identity = Identity::localhost();
+    let certificate = json!({
+        "certificate_chain": {"inline_string": identity.chain()},
+        "private_key": {"inline_string": identity.key()},
+    });
+    json!({"@type": SECRET.as_str(), "name": name, "tls_certificate": certificate})
+}
+
+fn authority() -> Value {
+    let context = json!({"trusted_ca": {"inline_string": Identity::localhost().chain()}});
+    json!({"@type": SECRET.as_str(), "name": "ca", "validation_context": context})
+}
+
+/// Shared services, and routes in this file. The folder `edge` exists.
+fn gateway(routes_file: &str) -> TempDir {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path();
+    fs::create_dir(path.join("edge")).unwrap();
+    put(path, "edge/nothing.json", &json!([]));
+    put(path, "services.json", &services([1, 1, 1]));
+    put(path, routes_file, &routes(&SERVICES, ""));
+    directory
+}
+
+/// A node that has ACKed its clusters and these resources. Also returns the versions of these resources.
+async fn subscriber(
+    server: &Server,
+    group: &str,
+    type_url: &TypeUrl,
+    names: &[&str],
+) -> (Delta, Vec<String>) {
+    let mut client = server.client(group).await;
+    client.accept_names().await;
+    client.subscribe(type_url, names);
+    let mut resources = client.accept().await.unwrap().resources;
+    resources.sort_by(|one, other| one.name.cmp(&other.name));
+    assert_eq!(resources.len(), names.len());
+    (
+        client,
+        Vec::from_iter(resources.into_iter().map(|one| one.version)),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn valid_endpoints_pass_invalid_files_unless_these_restrict_their_requests() {
+    for (file, group) in [("routes.json", "other"), ("edge/routes.json", "edge")] {
+        let directory = gateway(file);
+        let path = directory.path();
+        let (server, url) = serve(path, &[]);
+        let (mut client, before) = subscriber(&server, group, &ENDPOINT, &SERVICES).await;
+
+        put(path, file, &invalid_routes());
+        put(path, "services.json", &services([2, 99_999, 2]));
+        assert_eq!(client.accept_names().await, ["web"], "{file}");
+        let (code, status) = eventually(&url, &["status"], "except for 2 (api, db)");
+        assert!(code == 1 && status.contains("freezes \"api\""), "{status}");
+        let (_, now) = subscriber(&server, group, &ENDPOINT, &SERVICES).await;
+        assert!(now[..2] == before[..2] && now[2] != before[2], "{file}");
+
+        // The endpoints that have passed stay when a later edit freezes them.
+        put(path, file, &routes(&["api", "db", "web", "missing"], "web"));
+        assert_eq!(client.accept_names().await, ["api"], "{file}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_groups_own_valid_certificates_pass_a_file_that_does_not_parse() {
+    let directory = gateway("routes.json");
+    let path = directory.path();
+    let shared = || {
+        json!([
+            authority(),
+            certificate("own"),
+            certificate("site"),
+            certificate("torn")
+        ])
+    };
+    put(path, "secrets.json", &shared());
+    put(path, "edge/own.json", &certificate("own"));
+    let (server, url) = serve(path, &[]);
+    let (_, endpoints) = subscriber(&server, "edge", &ENDPOINT, &SERVICES).await;
+    let (mut client, _) =
+        subscriber(&server, "edge", &SECRET, &["ca", "own", "site", "torn"]).await;
+
+    // The folder's certificate moves into the file that does not parse.
+    fs::write(path.join("edge/moved.json"), "{ nope").unwrap();
+    fs::remove_file(path.join("edge/own.json")).unwrap();
+    put(path, "services.json", &services([2, 2, 2]));
+    let mut renewed = shared();
+    renewed[3]["tls_certificate"]["private_key"]["inline_string"] =
+        Identity::localhost().key().into();
+    put(path, "secrets.json", &renewed);
+    assert_eq!(client.accept_names().await, ["site"]);
+    eventually(&url, &["status"], "only renewed certificates");
+    assert_eq!(
+        subscriber(&server, "edge", &ENDPOINT, &SERVICES).await.1,
+        endpoints
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stored_group_takes_endpoints_and_certificates_from_files_that_are_invalid_at_the_start()
+{
+    let (directory, state) = (gateway("routes.json"), TempDir::new().unwrap());
+    let path = directory.path();
+    put(path, "secrets.json", &certificate("site"));
+    let store = state.path().join("state.db");
+    let options = ["--store", store.to_str().unwrap(), "--store-secrets"];
+    let (server, url) = serve(path, &options);
+    subscriber(&server, "edge", &ENDPOINT, &SERVICES).await;
+    eventually(&url, &["history", "edge"], "served");
+    drop(server);
+
+    put(path, "routes.json", &invalid_routes());
+    let (server, url) = serve(path, &options);
+    let (mut client, _) = subscriber(&server, "edge", &ENDPOINT, &SERVICES).await;
+    put(path, "services.json", &services([2, 99_999, 2]));
+    assert_eq!(client.accept_names().await, ["web"]);
+    eventually(&url, &["status"], "except for 2 (api, db)");
+
+    client.subscribe(&SECRET, &["site"]);
+    assert_eq!(client.accept_names().await, ["site"]);
+    fs::write(path.join("routes.json"), "{ nope").unwrap();
+    put(path, "services.json", &services([3, 3, 3]));
+    put(path, "secrets.json", &certificate("site"));
+    assert_eq!(client.accept_names().await, ["site"]);
+    put(path, "routes.json", &routes(&SERVICES, ""));
+    assert_eq!(client.accept_names().await, SERVICES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_that_starts_with_a_blank_file_is_not_served_unless_it_is_stored() {
+    let state = TempDir::new().unwrap();
+    let store = state.path().join("state.db");
+    for options in [&[][..], &["--store", store.to_str().unwrap()]] {
+        let directory = TempDir::new().unwrap();
+        let path = directory.path();
+        fs::create_dir(path.join("edge")).unwrap();
+        write(path, "all.yaml", &["web"]);
+        write(path, "blank.yaml", &[]);
+        write(path, "edge/own.yaml", &[]);
+        let (mut server, _) = serve(path, options);
+        assert_eq!(server.client("other").await.accept_names().await, ["web"]);
+        let mut edge = server.client("edge").await;
+        server.program.expect("has no resources for this group");
+        write(path, "edge/own.yaml", &["own"]);
+        assert_eq!(edge.accept_names().await, ["own", "web"]);
+
+        // A new file of a served folder has had no resources that could be lost.
+        write(path, "edge/later.yaml", &[]);
+        write(path, "all.yaml", &["web", "more"]);
+        assert_eq!(edge.accept_names().await, ["more"]);
+    }
+}
+
+#[test]
+fn check_fails_for_a_blank_file_only_in_a_folder() {
+    let check = |file: &str, text: &str| {
+        let directory = gateway("routes.json");
+        fs::write(directory.path().join(file), text).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_portolan"));
+        let output = command.arg("check").arg(directory.path()).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
+    };
+    for blank in ["", " \r\n\r\n", "\u{feff}", "\u{feff}# later\r\n", "---\n"] {
+        let (code, text) = check("edge/own.yaml", blank);
+        assert!(
+            code == 1 && text.contains("error[blank]"),
+            "{blank:?}: {text}"
+        );
+        let (code, text) = check("shared.yaml", blank);
+        assert!(
+            code == 0 && text.contains("warning[blank]"),
+            "{blank:?}: {text}"
+        );
+    }
+    assert_eq!(check("edge/own.yaml", "resources: []").0, 0);
+}

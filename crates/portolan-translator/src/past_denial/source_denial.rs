@@ -1,0 +1,161 @@
+//! Applies the rules for a denial to a model source that runs its own checks, as `portolan serve` does.
+//!
+//! Such a source keeps the last good resources of each group, and updates them with [`DeniedResources::pass`]. If only the cache has
+//! a group's resources, as after a restart with a store, its translator returns a [`SourceDenial`] and the loop does the same.
+
+use std::fmt;
+
+use portolan_analysis::pieces::ReadMode;
+use portolan_core::internal::field_numbers::secret;
+use portolan_core::internal::protobuf::repeated;
+use portolan_core::well_known::SECRET;
+use portolan_core::{Name, References, Resource, ResourceSet, Snapshot, TypeUrl};
+
+use super::{PastDenial, Selection, Shrinking};
+use crate::Proposal;
+
+/// How often the source's checks may reject single resources of a selection.
+const MAX_ROUNDS: usize = 4;
+
+/// The number of withheld names in a report.
+const REPORTED_NAMES: usize = 16;
+
+/// The resources with errors in a snapshot, by type and name.
+type Invalid = Vec<(TypeUrl, Name)>;
+
+/// The newest resources of a group, which their source has denied.
+#[derive(Clone, Debug)]
+pub struct DeniedResources {
+    next: Snapshot,
+    is_complete: bool,
+}
+
+impl DeniedResources {
+    /// All resources of the group. Their endpoints and secrets pass as for any [denial](PastDenial).
+    #[must_use]
+    pub fn complete(next: Snapshot) -> Self {
+        Self {
+            next,
+            is_complete: true,
+        }
+    }
+
+    /// Only some of the resources. An unknown one may restrict new endpoints or authorities, so only certificates pass.
+    #[must_use]
+    pub fn partial(next: Snapshot) -> Self {
+        Self {
+            next,
+            is_complete: false,
+        }
+    }
+
+    /// Whether endpoints can pass.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Adds the changes that pass to `served`. The result has none of the errors that `find_invalid` returns. Reports the
+    /// withheld resources, unless these resources are [partial](Self::partial).
+    pub fn pass(
+        &self,
+        served: &mut Snapshot,
+        references: &dyn References,
+        find_invalid: impl FnMut(&Snapshot) -> Invalid,
+    ) -> Option<PastDenial> {
+        let previous = served.clone();
+        let next = self.proposed(&previous);
+        let proposal = Proposal::new(&(), Some(&previous), &next);
+        let references = ReadMode::Stored(references);
+        let no_contexts = ResourceSet::default();
+        let mut selection = Selection::of(&proposal, Shrinking::Passes, references, &no_contexts)?;
+        withhold_invalid(&mut selection, find_invalid);
+        if !selection.is_empty() {
+            *served = selection.snapshot();
+        }
+        let report = selection.report(Vec::new(), REPORTED_NAMES);
+        self.is_complete.then_some(report)
+    }
+
+    /// The snapshot from which endpoints and secrets are selected for `served`.
+    pub(crate) fn proposed(&self, served: &Snapshot) -> Snapshot {
+        if self.is_complete {
+            return self.next.clone();
+        }
+        let mut renewed = served.edit();
+        let secrets = self.next.set(&SECRET).into_iter();
+        for secret in secrets.flat_map(ResourceSet::iter) {
+            let held = served.lookup(&SECRET, secret.name()).present();
+            if is_certificate(secret) && held.is_none_or(is_certificate) {
+                renewed.put_entry(secret.clone());
+            }
+        }
+        renewed.build()
+    }
+}
+
+/// The error of a translator for a group whose source has denied its resources, and knows no earlier ones. If the group has no
+/// snapshot, the loop treats it like [`Withheld`](crate::Withheld).
+#[derive(thiserror::Error)]
+#[error("{reason}")]
+pub struct SourceDenial {
+    reason: String,
+    pub(crate) resources: DeniedResources,
+    find_invalid: Box<dyn Fn(&Snapshot) -> Invalid + Send + Sync>,
+}
+
+impl SourceDenial {
+    /// `find_invalid` runs the source's checks.
+    pub fn new(
+        reason: String,
+        resources: DeniedResources,
+        find_invalid: impl Fn(&Snapshot) -> Invalid + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            reason,
+            resources,
+            find_invalid: Box::new(find_invalid),
+        }
+    }
+
+    pub(crate) fn withhold_invalid(&self, selection: &mut Selection<'_>) {
+        withhold_invalid(selection, &self.find_invalid);
+    }
+}
+
+impl fmt::Debug for SourceDenial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SourceDenial")
+            .field("reason", &self.reason)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Withholds the selected resources with errors, or all if an error is in a resource that was not selected.
+fn withhold_invalid(
+    selection: &mut Selection<'_>,
+    mut find_invalid: impl FnMut(&Snapshot) -> Invalid,
+) {
+    for _ in 0..MAX_ROUNDS {
+        if selection.is_empty() {
+            return;
+        }
+        let invalid = find_invalid(&selection.snapshot());
+        if invalid.is_empty() {
+            return;
+        }
+        let mut has_withheld = false;
+        for (type_url, name) in &invalid {
+            has_withheld |= selection.withhold(type_url, name);
+        }
+        if !has_withheld {
+            break;
+        }
+    }
+    selection.withhold_all();
+}
+
+fn is_certificate(resource: &Resource) -> bool {
+    let body = resource.body();
+    repeated(&body, secret::TLS_CERTIFICATE).next().is_some()
+}
