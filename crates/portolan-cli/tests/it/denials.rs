@@ -160,8 +160,18 @@ async fn a_stored_group_takes_endpoints_and_certificates_from_files_that_are_inv
     let (directory, state) = (gateway("routes.json"), TempDir::new().unwrap());
     let path = directory.path();
     put(path, "secrets.json", &certificate("site"));
+    // The store omits the certificate, so only this reference shows that the group needs it.
+    let tls = json!({
+        "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
+        "common_tls_context": {
+            "tls_certificate_sds_secret_configs": [{"name": "site", "sds_config": {"ads": {}}}],
+        },
+    });
+    let socket = json!({"name": "tls", "typed_config": tls});
+    let user = json!({"@type": CLUSTER.as_str(), "name": "tls", "transport_socket": socket});
+    put(path, "tls.json", &user);
     let store = state.path().join("state.db");
-    let options = ["--store", store.to_str().unwrap(), "--store-secrets"];
+    let options = ["--store", store.to_str().unwrap()];
     let (server, url) = serve(path, &options);
     subscriber(&server, "edge", &ENDPOINT, &SERVICES).await;
     eventually(&url, &["history", "edge"], "served");
