@@ -55,3 +55,6 @@ without_fields!(crate::envoy::extensions::common::aws::v3::InlineCredentialProvi
 
 #[cfg(feature = "http-filters")]
 without_fields!(crate::envoy::extensions::filters::http::aws_lambda::v3::Credentials);
+
+#[cfg(feature = "http-filters")]
+without_fields!(crate::envoy::extensions::filters::http::api_key_auth::v3::Credential);

@@ -53,7 +53,7 @@ impl ::prost::Name for ApiKeyAuthPerRoute {
     }
 }
 /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/api_key_auth/v3/api_key_auth.proto#envoy-v3-api-msg-extensions-filters-http-api-key-auth-v3-credential>)
-#[derive(Clone, PartialEq, Eq, Hash, Debug, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct Credential {
     /// [Documentation](<https://www.envoyproxy.io/docs/envoy/latest/api-v3/extensions/filters/http/api_key_auth/v3/api_key_auth.proto#envoy-v3-api-field-extensions-filters-http-api-key-auth-v3-credential-key>)
