@@ -1,7 +1,8 @@
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::Resource;
+use portolan_core::{Name, Resource};
 use portolan_engine::ErrorDetail;
 
 use crate::fixture::{Body, word};
@@ -20,6 +21,16 @@ impl Default for Validator {
 impl Validator {
     pub(super) fn rejecting(rejects: impl Fn(&Resource) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(rejects))
+    }
+
+    /// Also rejects a resource that validates its clusters, and names one that is not `known`.
+    pub(super) fn with_clusters(&self, known: BTreeSet<Name>) -> Self {
+        let inner = self.clone();
+        Self::rejecting(move |resource| {
+            let body = Body::parse(&resource.body());
+            let names_unknown = body.values(word::TO).any(|name| !known.contains(name));
+            inner.rejects(resource) || (body.has(word::VALIDATES) && names_unknown)
+        })
     }
 
     pub(super) fn rejects(&self, resource: &Resource) -> bool {

@@ -43,6 +43,8 @@ const INTERNAL: i32 = 13;
 ///   and causes no request, or an equal one.
 /// - **Unified mux**: in SotW, a response without a secret or an extension configuration that the previous one held is
 ///   rejected. A filter chain that a response leaves out is deleted.
+/// - **Unknown clusters**: it rejects a resource that [validates](crate::fixture::Fixture::validates_clusters) its clusters, unless
+///   each of them is active or warming.
 /// - **Ports**: it rejects a listener with the [port](crate::fixture::Fixture::port) of another.
 /// - **Removals**: it keeps endpoints and routes that the server removes while they are in use.
 /// - **Reconnects**: it requests everything again, in delta with the accepted versions, but clusters only when none of
@@ -234,8 +236,9 @@ impl EnvoyClient {
         for name in removed_names(self.kind, response, &self.listeners.names()) {
             self.listeners.remove(now + self.drain_time, &name);
         }
+        let validator = self.validator.with_clusters(self.clusters.names());
         let all = response.resources.iter();
-        let (mut invalid, valid): (Vec<_>, Vec<_>) = all.partition(|r| self.validator.rejects(r));
+        let (mut invalid, valid): (Vec<_>, Vec<_>) = all.partition(|r| validator.rejects(r));
         for resource in &valid {
             match self.listeners.is_port_taken(resource, &valid) {
                 true => invalid.push(resource),
@@ -266,7 +269,8 @@ impl EnvoyClient {
     }
 
     fn handle_discovered(&mut self, now: Duration, response: &Response) {
-        let applied = self.providers.apply(self.kind, response, &self.validator);
+        let validator = self.validator.with_clusters(self.clusters.names());
+        let applied = self.providers.apply(self.kind, response, &validator);
         self.refresh(now);
         self.finish_warming();
         self.answer_with(response, applied);

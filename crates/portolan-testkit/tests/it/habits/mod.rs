@@ -6,4 +6,5 @@ mod reconnects;
 mod restarted_server;
 mod route_sources;
 mod throttled_envoy;
+mod unknown_clusters;
 mod ztunnel;
