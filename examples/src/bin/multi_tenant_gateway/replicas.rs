@@ -15,11 +15,15 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use portolan::prelude::*;
 use portolan::tracked::{Answer, Fleet, Question, Tables, Verdict};
+use tokio::time::timeout;
 
 use crate::translate::HOST;
 
 /// The longest wait for the verdict on a host.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
+
+/// The longest wait for one answer. A lost pod does not refuse connections, and a new connection may reach its successor.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const MAX_ANSWER_BYTES: usize = 16 * 1024 * 1024;
 
@@ -48,6 +52,11 @@ impl Replicas {
     }
 
     async fn ask(&self, address: SocketAddr, question: Question) -> Option<Answer> {
+        let answer = timeout(ANSWER_TIMEOUT, self.post(address, question));
+        answer.await.ok()?
+    }
+
+    async fn post(&self, address: SocketAddr, question: Question) -> Option<Answer> {
         let body = Body::from(serde_json::to_vec(&question).ok()?);
         let request = Request::post(format!("http://{address}/questions")).body(body);
         let response = self.client.request(request.ok()?).await.ok()?;

@@ -2,13 +2,16 @@
 //!
 //! The caller asks all replicas in rounds, until the answers of one round are final together. If each replica waited for its own nodes
 //! instead, one dead stream would cost each edit the whole deadline.
+//!
+//! A replica that hangs would make one round last until the deadline. The caller therefore keeps asking the others during a round. Their
+//! answers alone cannot make an edit live, but they can show a failure, a NACK or a conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::answer::{Answer, Question};
 use crate::delivery_tracker::roll::{AwaitedClients, Client, StreamAnswer, StreamReply, by_node};
@@ -17,6 +20,9 @@ use crate::tracked::PartState;
 /// The pause between two rounds starts with this time, and doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(200);
+
+/// After this time in one round, the answers so far count without the missing ones.
+const SLOW_ROUND: Duration = Duration::from_secs(1);
 
 /// A conflict is final after this time. It is enough for the handler of a known culprit to undo its edit.
 const CONFLICT_TIME: Duration = Duration::from_secs(2);
@@ -79,7 +85,8 @@ impl Fleet {
     ///
     /// `ask` takes a question to one of the `replicas`, which include this one. It returns the result of
     /// [`Publisher::answer`](crate::Publisher::answer) there, or `None` if that fails. The call asks all replicas concurrently, and
-    /// repeats that every 10 to 200 ms.
+    /// repeats that every 10 to 200 ms. A replica has one open question at a time. If it takes more than a second, the answers of the
+    /// others can decide that the edit has failed.
     ///
     /// It returns when the part is `Live`, `Unused`, `Failed` or `Nacked`, or after 2 s of a [conflict](Verdict::is_conflict). At the
     /// deadline, it drops the running questions, and the verdict is `Pending` or `Withheld`.
@@ -112,44 +119,55 @@ impl Fleet {
     {
         let started = Instant::now();
         let remaining = || deadline.saturating_sub(started.elapsed());
-        let mut answers = vec![Answer::default(); replicas.len()];
+        let mut round = Round::new(replicas.len());
+        let mut open = FuturesUnordered::new();
         let mut awaited = AwaitedClients::default();
-        let mut verdict = self.merge(&answers, Duration::ZERO, &mut awaited);
-        let mut conflict_since = None;
+        let mut verdict = self.merge(&round.answers, Duration::ZERO, &mut awaited);
+        let mut conflict: Option<Conflict> = None;
         let mut pause = FIRST_PAUSE;
         while !remaining().is_zero() {
-            let began = Instant::now();
-            let mut questions = Vec::new();
-            for (replica, last) in replicas.iter().zip(&answers) {
-                let question = Question {
-                    key: key.to_owned(),
-                    reads_sources: !last.is_current,
-                };
-                questions.push(timeout(remaining(), ask(replica, question)));
+            for (at, replica) in replicas.iter().enumerate() {
+                if let Some(question) = round.next_question(at, key) {
+                    open.push(numbered(at, ask(replica, question)));
+                }
             }
-            let results = join_all(questions).await;
+            let until = Instant::now() + MAX_PAUSE.min(remaining());
+            while let Ok(Some((at, answer))) = timeout_at(until, open.next()).await {
+                round.set_answer(at, answer);
+            }
+            let is_complete = round.is_complete();
             // A round that the deadline has ended after a moment says nothing about the replicas.
-            if results.iter().any(Result::is_err) && began.elapsed() < MAX_PAUSE {
-                break;
-            }
-            answers.clear();
-            for result in results {
-                answers.push(result.ok().flatten().unwrap_or_default());
+            let patience = if remaining().is_zero() {
+                MAX_PAUSE
+            } else {
+                SLOW_ROUND
+            };
+            if !is_complete && round.began.elapsed() < patience {
+                continue;
             }
 
-            verdict = self.merge(&answers, began.elapsed(), &mut awaited);
-            conflict_since = verdict
-                .is_conflict
-                .then(|| conflict_since.unwrap_or_else(Instant::now));
-            let is_conflict_final =
-                conflict_since.is_some_and(|since| since.elapsed() >= CONFLICT_TIME);
+            verdict = self.merge(&round.answers, round.spread(), &mut awaited);
+            if verdict.is_conflict {
+                let since = conflict.map_or_else(Instant::now, |conflict| conflict.since);
+                conflict = Some(Conflict {
+                    since,
+                    needs_all_answers: is_complete,
+                });
+            } else {
+                conflict = conflict.filter(|conflict| conflict.needs_all_answers && !is_complete);
+            }
+            let is_conflict_final = verdict.is_conflict
+                && conflict.is_some_and(|conflict| conflict.since.elapsed() >= CONFLICT_TIME);
             if is_conflict_final
                 || !matches!(verdict.state, PartState::Pending | PartState::Withheld)
             {
                 break;
             }
-            sleep(pause.min(remaining())).await;
-            pause = MAX_PAUSE.min(pause * 2);
+            if is_complete {
+                sleep(pause.min(remaining())).await;
+                pause = MAX_PAUSE.min(pause * 2);
+                round.start_next();
+            }
         }
         verdict
     }
@@ -243,6 +261,87 @@ impl Fleet {
             reason: nack.or(block).cloned().flatten(),
         }
     }
+}
+
+/// A conflict that has lasted through each merge since its start.
+#[derive(Clone, Copy)]
+struct Conflict {
+    since: Instant,
+    /// It was last seen with the answers of all replicas, so a merge without some of them does not show its end.
+    needs_all_answers: bool,
+}
+
+/// The newest answer of each replica since the last complete round.
+struct Round {
+    began: Instant,
+    /// The default for a replica that has not answered, or has failed.
+    answers: Vec<Answer>,
+    replicas: Vec<ReplicaState>,
+}
+
+#[derive(Clone, Default)]
+struct ReplicaState {
+    /// The time of the open question. It can be from an earlier round.
+    open_since: Option<Instant>,
+    /// The time of the question that the replica has answered in this round.
+    answers_from: Option<Instant>,
+    has_read_sources: bool,
+}
+
+impl Round {
+    fn new(replicas: usize) -> Self {
+        Self {
+            began: Instant::now(),
+            answers: vec![Answer::default(); replicas],
+            replicas: vec![ReplicaState::default(); replicas],
+        }
+    }
+
+    /// Returns `None` while the replica has an open question.
+    fn next_question(&mut self, at: usize, key: &str) -> Option<Question> {
+        let replica = &mut self.replicas[at];
+        if replica.open_since.is_some() {
+            return None;
+        }
+        replica.open_since = Some(Instant::now());
+        Some(Question {
+            key: key.to_owned(),
+            reads_sources: !replica.has_read_sources,
+        })
+    }
+
+    fn set_answer(&mut self, at: usize, answer: Option<Answer>) {
+        let replica = &mut self.replicas[at];
+        self.answers[at] = answer.unwrap_or_default();
+        replica.answers_from = replica.open_since.take();
+        replica.has_read_sources = self.answers[at].is_current;
+    }
+
+    fn is_complete(&self) -> bool {
+        let mut replicas = self.replicas.iter();
+        replicas.all(|replica| replica.answers_from.is_some())
+    }
+
+    /// The time in which the replicas have read their answers.
+    fn spread(&self) -> Duration {
+        let asked = self
+            .replicas
+            .iter()
+            .filter_map(|replica| replica.answers_from);
+        asked.min().map_or(Duration::ZERO, |first| first.elapsed())
+    }
+
+    fn start_next(&mut self) {
+        self.began = Instant::now();
+        self.answers.fill(Answer::default());
+        for replica in &mut self.replicas {
+            replica.answers_from = None;
+        }
+    }
+}
+
+async fn numbered<F: Future>(number: usize, future: F) -> (usize, F::Output) {
+    (number, future.await)
 }
 
 /// The age of each Envoy's newest stream for listeners. An Envoy has only one such stream at a time, so it has left the older ones.

@@ -135,6 +135,7 @@ async fn replicas_are_asked_concurrently_and_within_the_deadline() {
     let fleet = Fleet::at_least(1);
     for (row, delays, expected) in [
         ("/slow", [4, 4, 4], Live),
+        ("/uneven", [0, 3, 4], Live),
         ("/hanging", [0, 0, 600], Withheld),
         ("", [0, 0, 600], Failed),
     ] {
@@ -178,4 +179,35 @@ async fn a_shared_nack_is_a_conflict_and_the_hold_of_a_rollout_is_not() {
         (Withheld, false, true)
     );
     assert!(held.pending.contains(&"other".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_replica_hides_neither_a_late_nack_nor_a_conflict() {
+    for (host, expected) in [("shop", Nacked), ("blog", Withheld)] {
+        let database = Database::new();
+        let replica = Replica::start(&database).await;
+        let proxy = replica.envoy("a").await;
+        let publisher = replica.plane.publisher();
+        let ask = |hangs: &bool, question: Question| {
+            let delay = SECOND * 600 * u32::from(*hangs);
+            async move {
+                sleep(delay).await;
+                Some(publisher.answer(SITE, &question).await)
+            }
+        };
+        proxy.set_answering(false);
+        database.put("shop", "/shop");
+        database.put(host, "/invalid");
+        let began = Instant::now();
+        let answers_late = async {
+            sleep(2 * SECOND).await;
+            proxy.set_answering(true);
+        };
+        let fleet = Fleet::at_least(1);
+        let asked = fleet.verdict("shop", &[false, true], DEADLINE, ask);
+        let (verdict, ()) = tokio::join!(asked, answers_late);
+        assert_eq!(verdict.state, expected, "{verdict}");
+        assert_eq!(verdict.is_conflict, expected == Withheld, "{verdict}");
+        assert!(began.elapsed() < 5 * SECOND, "{:?}", began.elapsed());
+    }
 }
