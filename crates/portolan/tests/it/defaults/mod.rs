@@ -6,6 +6,7 @@ mod first_model;
 mod missing;
 mod parts;
 mod readiness;
+mod restarts;
 mod waits;
 mod withdrawals;
 

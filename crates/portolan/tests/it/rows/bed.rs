@@ -117,6 +117,15 @@ pub(super) struct Proxy {
 
 impl Proxy {
     pub(super) async fn connect(plane: &Plane, id: &str) -> Self {
+        Self::open(plane, id, false, true).await
+    }
+
+    /// A proxy that does not answer yet. If it `resumes`, it reports routes from an earlier stream.
+    pub(super) async fn silent(plane: &Plane, id: &str, resumes: bool) -> Self {
+        Self::open(plane, id, resumes, false).await
+    }
+
+    async fn open(plane: &Plane, id: &str, resumes: bool, answers: bool) -> Self {
         let node = portolan::types::envoy::config::core::v3::Node {
             id: id.to_owned(),
             cluster: "edge".to_owned(),
@@ -125,8 +134,15 @@ impl Proxy {
         let types = [CLUSTER];
         let client = Delta::open_as(plane.xds().ads(), node, &types).await;
         let mut client = client.unwrap().reading_ahead();
-        client.subscribe(&ROUTE, &["routes"]);
-        let (answers, mut may_answer) = watch::channel(true);
+        let earlier = resumes.then(|| ("routes".to_owned(), "earlier".to_owned()));
+        let routes = portolan::types::envoy::service::discovery::v3::DeltaDiscoveryRequest {
+            type_url: ROUTE.to_string(),
+            resource_names_subscribe: vec!["routes".to_owned()],
+            initial_resource_versions: earlier.into_iter().collect(),
+            ..Default::default()
+        };
+        client.requests.send(routes).unwrap();
+        let (answers, mut may_answer) = watch::channel(answers);
         let prefixes = Arc::<Mutex<_>>::default();
         let acked = Arc::clone(&prefixes);
         let mut task = JoinSet::new();

@@ -148,3 +148,25 @@ async fn a_deletion_is_withheld_for_ten_minutes_after_the_last_node_has_disconne
     sleep(Duration::from_secs(600)).await;
     assert_eq!(last_of(&mut hosts, "a").await, Some((None, Unused)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_is_reported_again_only_if_a_node_reconnects_with_the_host() {
+    let plane = start(builder()).await;
+    let mut hosts = plane.watch_parts(HOST).with_rows(HOSTS);
+    let _stays = Proxy::connect(&plane, "stays").await;
+    for id in ["crashed", "cut off"] {
+        drop(Proxy::connect(&plane, id).await);
+    }
+    sleep(QUIET).await;
+    delete(&plane, "a");
+    assert_eq!(last_of(&mut hosts, "a").await, Some((None, Unused)));
+
+    let _new = Proxy::silent(&plane, "new", false).await;
+    let _restarted = Proxy::silent(&plane, "crashed", false).await;
+    assert_eq!(last_of(&mut hosts, "a").await, None);
+
+    let resumed = Proxy::silent(&plane, "cut off", true).await;
+    assert_eq!(last_of(&mut hosts, "a").await, Some((None, Withheld)));
+    resumed.answers.send_replace(true);
+    assert_eq!(last_of(&mut hosts, "a").await, Some((None, Unused)));
+}
