@@ -20,7 +20,7 @@ mod tests;
 mod wire;
 
 #[doc(hidden)]
-pub use self::changes::health::{first_check_time, has_only_unhealthy};
+pub use self::changes::health::{first_check_time, has_only_unhealthy, is_acked_while_warming};
 #[doc(hidden)]
 pub use self::changes::inputs;
 #[doc(hidden)]

@@ -8,13 +8,15 @@ use portolan_core::internal::field_numbers::{
 };
 use portolan_core::internal::protobuf::{self, Value, Wire};
 
-use crate::references::schema::{HEALTH_CHECKS, LOCALITIES, LOCALITY_MEMBERS};
+use crate::references::schema::{At, HEALTH_CHECKS, LOCALITIES, LOCALITY_MEMBERS, WRAPPED};
 use crate::wire::{Malformed, at, get_bytes, get_duration, get_text, get_varint};
 
 /// Values of `LbEndpoint.health_status`.
 const UNHEALTHY: u64 = 2;
 const DRAINING: u64 = 3;
 const TIMEOUT: u64 = 4;
+
+const WAIT_FOR_WARM_ON_INIT: At = At("wait_for_warm_on_init", 54);
 
 /// Paths in a cluster.
 const PANIC_THRESHOLD: [u32; 2] = [
@@ -50,6 +52,16 @@ pub fn first_check_time(cluster: &[u8]) -> Option<Duration> {
     let check = get_bytes(cluster, HEALTH_CHECKS.1).ok()??;
     let timeout = get_duration(check, health_check::TIMEOUT)?;
     timeout.checked_add(get_duration(check, health_check::INITIAL_JITTER).unwrap_or_default())
+}
+
+/// Whether an encoded cluster has `wait_for_warm_on_init: false`. From version 1.41, Envoy does not pause CDS for such a cluster.
+#[doc(hidden)]
+#[must_use]
+pub fn is_acked_while_warming(cluster: &[u8]) -> bool {
+    let Ok(Some(wrapped)) = get_bytes(cluster, WAIT_FOR_WARM_ON_INIT.1) else {
+        return false;
+    };
+    matches!(get_varint(wrapped, WRAPPED.1), Ok(None | Some(0)))
 }
 
 /// Whether a cluster has endpoints, and the load assignment marks all of them as unhealthy. Draining endpoints

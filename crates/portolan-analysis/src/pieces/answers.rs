@@ -7,11 +7,12 @@ use portolan_core::internal::lock;
 use portolan_core::{Diff, Name, References, TypeUrl, ValueId};
 
 use super::alike::Effects;
-use super::{DECIDING, MovingHosts, Piece, Pieces};
+use super::{DECIDING, DrainingUses, MovingHosts, Piece, Pieces};
 
 /// The answers so far. They contain no resource of the two snapshots, and so keep no version alive.
 #[derive(Default)]
 pub(super) struct Answers {
+    pub(super) draining_uses: Memo<(), DrainingUses>,
     pub(super) effects: Memo<(), Effects>,
     pub(super) moving_hosts: Memo<(), BTreeMap<(TypeUrl, Name), MovingHosts>>,
     pub(super) reused_assignments: Memo<(), BTreeSet<Name>>,

@@ -14,6 +14,7 @@
 //! | Do both versions treat the requests for a cluster alike? | [`Pieces::differences_for`] | `alike.rs` |
 //! | Which backends get requests that the new version may reject? | [`Pieces::exposed_backends`] | `exposure/` |
 //! | Which virtual hosts can wait by themselves? | [`Pieces::moving_hosts`] | `moving_hosts.rs`, `host_change.rs` |
+//! | Which clusters do draining connections need? | [`Pieces::draining_uses`] | `draining_uses.rs`, `forwarding.rs` |
 //! | Which existing backends get a new user? | [`Pieces::reused_assignments`] | `reuse.rs` |
 //! | Where does a missing cluster replace a working one? | [`Pieces::replacements`] | `replacements.rs` |
 //! | Which authorities may a held configuration trust? | [`HeldTrust::narrow`] | `trust/` |
@@ -53,7 +54,7 @@
 //! | `paths.rs` | follows references, upwards and downwards |
 //! | `claims.rs` | selects a virtual host or filter chain as Envoy does |
 //! | `chain_match.rs` | turns the match of a filter chain into claims, also for the checks |
-//! | `answers.rs` | stores the results of `alike.rs`, `moving_hosts.rs`, `reuse.rs` and `units.rs` for all streams |
+//! | `answers.rs` | stores the results of `alike.rs`, `draining_uses.rs`, `moving_hosts.rs`, `reuse.rs` and `units.rs` for all streams |
 //! | `exchanges.rs` | finds the members that take requests from each other |
 //! | `sockets.rs` | finds the listeners that take connections from each other |
 //! | `unstored.rs` | reads references without storing them |
@@ -77,8 +78,10 @@ mod changed_hosts;
 mod claims;
 mod closing;
 mod divided;
+mod draining_uses;
 mod exchanges;
 mod exposure;
+mod forwarding;
 mod host_change;
 mod mix;
 mod moving_hosts;
@@ -109,8 +112,9 @@ pub use self::access_rules::AccessChange;
 pub use self::chain_match::ChainMatch;
 pub use self::claims::Claim;
 use self::divided::Divided;
+pub use self::draining_uses::DrainingUses;
 pub use self::exposure::Exposure;
-pub use self::moving_hosts::{MovingHost, MovingHosts};
+pub use self::moving_hosts::{HostId, MovingHost, MovingHosts};
 pub use self::piece::{Piece, PieceChange, STAND_IN};
 pub use self::replacements::Replacement;
 use self::rules::Rules;
@@ -138,6 +142,8 @@ pub struct Pieces<'a> {
     is_unstored: bool,
     rules: Rules,
     divided: RefCell<BTreeMap<Piece, Rc<[Divided; 2]>>>,
+    /// The result of `contested_chains` for each listener.
+    contested: RefCell<BTreeMap<Piece, Option<Rc<BTreeSet<Piece>>>>>,
     sockets: OnceCell<sockets::Sockets>,
     changed_references: units::ChangedReferences,
     answers: OnceCell<Arc<answers::Answers>>,
@@ -156,6 +162,7 @@ impl<'a> Pieces<'a> {
             is_unstored: false,
             rules: Rules::BEFORE_SENDING,
             divided: RefCell::default(),
+            contested: RefCell::default(),
             sockets: OnceCell::new(),
             changed_references: units::ChangedReferences::default(),
             answers: OnceCell::new(),

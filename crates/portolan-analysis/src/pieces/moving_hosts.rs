@@ -12,11 +12,11 @@ use portolan_core::well_known::{CLUSTER, VIRTUAL_HOST};
 use portolan_core::{Name, Reference, Resource, TypeUrl};
 
 use super::alike::chooses;
-use super::changed_hosts::{ChangedHost, host_with_routes, name_of_host};
+use super::changed_hosts::{ChangedHost, first_domain, host_with_routes, name_of_host};
 use super::host_change::{HostChange, may_redirect_internally};
 use super::paths::{Depth, is_backend};
 use super::{OLD, Piece, Pieces, divided};
-use crate::references::schema::INLINE_HOSTS;
+use crate::references::schema::{DOMAINS, INLINE_HOSTS};
 use crate::{Shift, is_idle, wire};
 
 /// How many mixes of one route configuration are stored. Streams in the same transition are at most a few steps apart.
@@ -29,7 +29,7 @@ const MAX_ROUNDS: usize = 4;
 /// The hosts of one resource that can wait by themselves. Streams share this value.
 #[derive(Debug)]
 pub struct MovingHosts {
-    /// Sorted by name, and not empty.
+    /// Sorted by ID, and not empty.
     hosts: Vec<MovingHost>,
     /// The backends of the filters that each request passes before its host.
     filter_backends: Arc<BTreeSet<Piece>>,
@@ -41,7 +41,7 @@ pub struct MovingHosts {
 
 #[derive(Debug)]
 struct StoredMix {
-    waiting: Vec<Name>,
+    waiting: Vec<HostId>,
     /// `None` if the mix equals the old resource, which this value must not keep alive.
     resource: Option<Resource>,
 }
@@ -50,8 +50,8 @@ struct StoredMix {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct MovingHost {
-    /// The name of the host.
-    pub name: Name,
+    /// Identifies the host in its route configuration.
+    pub id: HostId,
     /// Whether the new clusters belong to added routes. Otherwise existing routes move to them.
     pub adds_routes: bool,
     /// The clusters to which a route sends requests only in its new version.
@@ -64,6 +64,14 @@ pub struct MovingHost {
     old_backends: BTreeSet<Piece>,
 }
 
+/// Identifies a virtual host. Envoy requires unique domains, but no unique names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HostId {
+    /// The name of the host.
+    pub name: Name,
+    first_domain: Arc<[u8]>,
+}
+
 impl MovingHost {
     /// Whether two changes of a host start from the same version.
     #[must_use]
@@ -73,18 +81,22 @@ impl MovingHost {
 }
 
 impl MovingHosts {
-    /// The hosts, sorted by name.
+    /// The hosts, sorted by ID.
     #[must_use]
     pub fn hosts(&self) -> &[MovingHost] {
         &self.hosts
     }
 
-    /// The host with this name.
+    /// The host with this ID.
     #[must_use]
-    pub fn get(&self, name: &str) -> Option<&MovingHost> {
-        let position = self
-            .hosts
-            .binary_search_by(|host| host.name.as_str().cmp(name));
+    pub fn get(&self, id: &HostId) -> Option<&MovingHost> {
+        self.find(&id.name, &id.first_domain)
+    }
+
+    fn find(&self, name: &str, first_domain: &[u8]) -> Option<&MovingHost> {
+        let position = self.hosts.binary_search_by(|MovingHost { id, .. }| {
+            (id.name.as_str(), &*id.first_domain).cmp(&(name, first_domain))
+        });
         Some(&self.hosts[position.ok()?])
     }
 
@@ -99,9 +111,9 @@ impl MovingHosts {
         host.old_backends.iter().chain(self.filter_backends.iter())
     }
 
-    /// The `new` route configuration with the `old` version of the `waiting` hosts, whose names must be sorted.
+    /// The `new` route configuration with the `old` version of the `waiting` hosts, whose IDs must be sorted.
     #[must_use]
-    pub fn mix(&self, old: &Resource, new: &Resource, waiting: &[Name]) -> Resource {
+    pub fn mix(&self, old: &Resource, new: &Resource, waiting: &[HostId]) -> Resource {
         if *new.type_url() == VIRTUAL_HOST {
             return old.clone();
         }
@@ -121,13 +133,14 @@ impl MovingHosts {
         mix
     }
 
-    fn mixed_body(&self, new: &[u8], waiting: &[Name]) -> Vec<u8> {
+    fn mixed_body(&self, new: &[u8], waiting: &[HostId]) -> Vec<u8> {
         let mut body = Vec::with_capacity(new.len());
         // A malformed route configuration has no moving hosts.
         for (number, value, encoded) in protobuf::fields(new).encoded().map_while(Result::ok) {
             if number == INLINE_HOSTS.1
-                && let Some(host) = value.bytes().and_then(|host| self.get(name_of_host(host)))
-                && waiting.binary_search(&host.name).is_ok()
+                && let Some(published) = value.bytes()
+                && let Some(host) = self.find(name_of_host(published), first_domain(published))
+                && waiting.binary_search(&host.id).is_ok()
             {
                 wire::put_bytes(number, &host.old_version, &mut body);
             } else {
@@ -168,16 +181,21 @@ impl Pieces<'_> {
         })
     }
 
-    /// The moving hosts among the `changed` ones of a route configuration.
+    /// The moving hosts among the `changed` ones of a route configuration. Hosts with one name are one piece.
     fn independent_hosts(
         &self,
         routes: &Piece,
         changed: &[&ChangedHost],
-    ) -> Option<BTreeMap<Piece, MovingHost>> {
-        let mut hosts = BTreeMap::new();
+    ) -> Option<BTreeMap<Piece, Vec<MovingHost>>> {
+        let with_other_domains = changed.iter().filter(|host| !host.keeps_domains());
+        let with_other_domains = BTreeSet::from_iter(with_other_domains.map(|host| &host.piece));
+        let mut hosts = BTreeMap::<_, Vec<_>>::new();
         for host in changed {
-            if let Some(moving) = self.moving_host(host) {
-                hosts.insert(host.piece.clone(), moving);
+            // The search for dependent pieces cannot see a wildcard that takes over requests within one piece.
+            let may_take_over = with_other_domains.contains(&host.piece)
+                && host.new.as_deref().is_some_and(has_wildcard);
+            if !may_take_over && let Some(moving) = self.moving_host(host) {
+                hosts.entry(host.piece.clone()).or_default().push(moving);
             }
         }
         if hosts.is_empty() || self.is_rest_changed(routes) {
@@ -200,7 +218,7 @@ impl Pieces<'_> {
 
     fn group_by_resource(
         &self,
-        moving: BTreeMap<Piece, MovingHost>,
+        moving: BTreeMap<Piece, Vec<MovingHost>>,
         changed: &[&ChangedHost],
         all: &mut BTreeMap<(TypeUrl, Name), MovingHosts>,
     ) {
@@ -213,23 +231,20 @@ impl Pieces<'_> {
             .iter()
             .flat_map(|(stop, _)| self.filter_clusters(stop));
         let filter_backends = Arc::new(self.old_backends(filters.collect()));
-        let others = Vec::from_iter(
-            changed
-                .iter()
-                .filter(|host| !moving.contains_key(&host.piece)),
-        );
-        for (piece, host) in moving {
+        for (piece, mut hosts) in moving {
             let of_resource = all.entry(piece.key()).or_insert_with(|| MovingHosts {
                 hosts: Vec::new(),
                 filter_backends: Arc::clone(&filter_backends),
                 clusters_of_others: BTreeSet::new(),
                 mixes: Mutex::default(),
             });
-            of_resource.hosts.push(host);
+            hosts.sort_by(|first, second| first.id.cmp(&second.id));
+            of_resource.hosts.append(&mut hosts);
         }
-        for other in others {
-            if let Some(of_resource) = all.get_mut(&other.piece.key())
-                && let Some(new) = &other.new
+        for host in changed {
+            if let Some(of_resource) = all.get_mut(&host.piece.key())
+                && let Some(new) = &host.new
+                && of_resource.get(&id_of(&host.piece, new)).is_none()
             {
                 of_resource
                     .clusters_of_others
@@ -259,21 +274,12 @@ impl Pieces<'_> {
         if new_clusters.is_empty() || chooses(&substitutes) {
             return None;
         }
-        let is_unique = |versions: &Vec<_>| versions.len() == 1;
-        if !self.hosts(&host.piece).iter().all(is_unique) {
-            return None;
-        }
 
         let mut references = self.references_in_host(&substitutes);
         let of_settings = self.references_in_host(&change.settings.into());
         references.extend(of_settings.into_iter().filter(Reference::is_needed));
         Some(MovingHost {
-            name: host
-                .piece
-                .member
-                .as_ref()
-                .unwrap_or(&host.piece.name)
-                .clone(),
+            id: id_of(&host.piece, old),
             adds_routes: change.adds_routes,
             new_clusters,
             shifts,
@@ -283,7 +289,7 @@ impl Pieces<'_> {
     }
 
     /// Removes the hosts with which another change would have to wait. Returns `None` if all of them may be such hosts.
-    fn retain_independent(&self, hosts: &mut BTreeMap<Piece, MovingHost>) -> Option<()> {
+    fn retain_independent(&self, hosts: &mut BTreeMap<Piece, Vec<MovingHost>>) -> Option<()> {
         for _ in 0..MAX_ROUNDS {
             let mut others = self.waiting_with(hosts.keys().cloned());
             others.retain(|piece, _| !hosts.contains_key(piece));
@@ -323,4 +329,15 @@ impl Pieces<'_> {
             .references()
             .to_vec()
     }
+}
+
+fn id_of(piece: &Piece, host: &[u8]) -> HostId {
+    HostId {
+        name: piece.member.as_ref().unwrap_or(&piece.name).clone(),
+        first_domain: first_domain(host).into(),
+    }
+}
+
+fn has_wildcard(host: &[u8]) -> bool {
+    protobuf::repeated(host, DOMAINS.1).any(|domain| domain.contains(&b'*'))
 }

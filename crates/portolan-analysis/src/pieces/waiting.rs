@@ -19,6 +19,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, VIRTUAL_HOST,
@@ -147,6 +148,9 @@ impl Pieces<'_> {
                 // The whole resource waits, so it has no new member.
                 continue;
             }
+            if container.type_url == LISTENER && self.has_only_bystanders(container, search) {
+                continue;
+            }
             let Some(conflicts) =
                 self.conflicts(container, &|piece| self.age(piece, search), &search.stale)
             else {
@@ -173,6 +177,38 @@ impl Pieces<'_> {
                 search.unvisited.push(piece);
             }
         }
+    }
+
+    /// Whether the waiting chains of a listener are unchanged, and exchange no connections. Each route configuration below a listener
+    /// has a search of its own, so these searches share one comparison of all chains.
+    fn has_only_bystanders(&self, listener: &Piece, search: &Search) -> bool {
+        let waiting = search.waiting.range(listener..).map(|(piece, _)| piece);
+        let mut chains = waiting.take_while(|piece| piece.overlaps(listener));
+        let is_unchanged = |chain: &Piece| self.age(chain, search) == Age::Both;
+        if !search.stale.is_empty() || !chains.clone().all(is_unchanged) {
+            return false;
+        }
+        self.contested_chains(listener)
+            .is_some_and(|contested| !chains.any(|chain| contested.contains(chain)))
+    }
+
+    /// The chains that would be in a conflict if a kept piece were below each unchanged one.
+    fn contested_chains(&self, listener: &Piece) -> Option<Rc<BTreeSet<Piece>>> {
+        if let Some(known) = self.contested.borrow().get(listener) {
+            return known.clone();
+        }
+        let age = |chain: &Piece| {
+            if self.is_changed(chain) {
+                Age::New
+            } else {
+                Age::Both
+            }
+        };
+        let conflicts = self.conflicts(listener, &age, &BTreeSet::new());
+        let contested = conflicts.map(|conflicts| Rc::new(conflicts.into_keys().collect()));
+        let mut known = self.contested.borrow_mut();
+        known.insert(listener.clone(), contested.clone());
+        contested
     }
 
     /// The version that the requests of a member meet if the search ends now.

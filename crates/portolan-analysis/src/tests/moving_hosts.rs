@@ -57,7 +57,7 @@ fn behind_one_chain(routes: &str) -> Snapshot {
 fn names_of_moving(old: &Snapshot, new: &Snapshot) -> Vec<String> {
     let moving = Pieces::new(old, new, &EnvoyReferences).moving_hosts();
     let hosts = moving.values().flat_map(|of_routes| of_routes.hosts());
-    hosts.map(|host| host.name.to_string()).collect()
+    hosts.map(|host| host.id.name.to_string()).collect()
 }
 
 fn moving(old_routes: &str, new_routes: &str) -> Vec<String> {
@@ -126,10 +126,22 @@ fn a_host_that_takes_over_requests_cannot_wait() {
 }
 
 #[test]
-fn hosts_with_the_same_name_cannot_wait() {
-    let twin = format!("virtual_hosts {{ name: 'web' domains: 'twin' {BLOCK} }}");
-    let [old, new] = ["old", "new"].map(|cluster| host("web", &route("/", cluster)) + &twin);
-    assert!(moving(&old, &new).is_empty());
+fn a_host_can_wait_beside_a_namesake_unless_it_takes_over_its_requests() {
+    let web = |domain: &str, fields: &str| {
+        format!("virtual_hosts {{ name: 'web' domains: '{domain}' {fields} }}")
+    };
+    let [blocked, open] = [BLOCK, &route("/", "blog")].map(|fields| web("twin", fields));
+    for (domain, twin, can_wait) in [
+        ("web", blocked.as_str(), true),
+        ("*", &blocked, true),
+        ("*", &open, true),
+        ("web", "", true),
+        ("*", "", false),
+    ] {
+        let old = web(domain, &route("/", "old")) + &blocked;
+        let new = web(domain, &route("/", "new")) + twin;
+        assert_eq!(moving(&old, &new).len(), usize::from(can_wait), "{new}");
+    }
 }
 
 #[test]
@@ -215,7 +227,10 @@ fn a_mix_has_the_old_version_of_the_waiting_hosts_and_is_shared() {
     let moving = Pieces::new(&old, &new, &EnvoyReferences).moving_hosts();
     let [before, after] =
         [&old, &new].map(|snapshot| snapshot.lookup(&ROUTE, "r").present().unwrap());
-    let mix = || moving[&(ROUTE, "r".into())].mix(before, after, &[Name::from("web")]);
+    let moving = &moving[&(ROUTE, "r".into())];
+    let ids = moving.hosts().iter().map(|host| host.id.clone());
+    let web = Vec::from_iter(ids.filter(|id| id.name == Name::from("web")));
+    let mix = || moving.mix(before, after, &web);
     assert_eq!(mix().body(), body(&ROUTE, &routes("old", "new", BLOCK)));
     assert_eq!(mix().identity(), mix().identity());
 }

@@ -1,25 +1,51 @@
-//! The record from which the server decides on the [repairs](super::repairs) after a NACKed secret.
+//! The record from which the server decides on [repairs](super::repairs).
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
-use portolan_core::{Name, Reference, TypeUrl};
+use portolan_core::{Reference, TypeUrl};
 
+use super::ResponseNames;
 use crate::Nonce;
 
 /// The corrections that may concern the NACKed resources of one type, oldest first.
 pub(crate) type Corrections = VecDeque<Correction>;
 
-/// Secrets or extension configurations that the client has NACKed, and then ACKed in another version.
 #[derive(Clone, Debug)]
 pub(crate) struct Correction {
-    pub(super) type_url: TypeUrl,
-    pub(super) names: BTreeSet<Name>,
-    /// The ACKed response. The client has validated all later ones with the new versions.
+    pub(super) arrival: Arrival,
+    /// The client has validated all responses after this one with the arrived resources.
     pub(super) nonce: Nonce,
 }
 
-impl Correction {
+/// Resources whose absence may have caused a NACK of their users, and that the client now has: new clusters, or corrected secrets
+/// or extension configurations.
+#[derive(Clone, Debug)]
+pub struct Arrival {
+    type_url: TypeUrl,
+    names: Arc<[ResponseNames]>,
+}
+
+impl Arrival {
+    /// Returns `None` without names.
+    pub(super) fn new(type_url: &TypeUrl, mut names: Vec<ResponseNames>) -> Option<Self> {
+        names.retain(|names| names.len() > 0);
+        if names.is_empty() {
+            return None;
+        }
+        Some(Self {
+            type_url: type_url.clone(),
+            names: names.into(),
+        })
+    }
+
+    pub(super) fn type_url(&self) -> &TypeUrl {
+        &self.type_url
+    }
+
     pub(super) fn concerns(&self, reference: &Reference) -> bool {
-        *reference.target() == self.type_url && self.names.contains(reference.name())
+        let mut names = self.names.iter();
+        *reference.target() == self.type_url && names.any(|names| names.contains(reference.name()))
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct NackedResources {
     /// Only after a delta Envoy has NACKed clusters or listeners.
     pub(crate) confirmations: Option<Box<Confirmations>>,
     pub(crate) retry: NackRetry,
-    /// Only after the client has ACKed a corrected resource of another type.
+    /// Only after a resource of another type has arrived, until the client has answered the earlier responses.
     pub(crate) corrections: Option<Box<Corrections>>,
     pub(crate) causes: NackCauses,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this

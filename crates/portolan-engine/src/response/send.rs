@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use portolan_core::well_known::CLUSTER;
 use portolan_core::{Reference, Selection};
 
 use super::respell::respell;
@@ -40,6 +41,9 @@ impl Client {
                 type_url: state.url().clone(),
                 nonce: forgotten.nonce,
             });
+        }
+        if *state.url() == CLUSTER {
+            self.unaccepted_clusters.has_unsent_parts = turn.has_further_parts();
         }
         self.note_leases(at, &payload.resources, now);
         self.resend_endpoints(at, &payload.fresh);

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | not sent, or not answered | up to the limit for a silent client |
 //! | NACKed | without a limit |
-//! | ACKed | for the grace period, and a listener also for the drain time |
+//! | ACKed | for the grace period, and a listener also for the drain time, unless `v1` is a [deleted backend](super::deleted_backends) |
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -17,6 +17,7 @@ use portolan_core::{Draining, Name, ResourceSet, TypeUrl};
 use super::changes::TypeChange;
 use super::client_state::ClientState;
 use super::context::Context;
+use super::deleted_backends::DeletedBackends;
 use super::plan::Key;
 use crate::Variant;
 
@@ -58,6 +59,7 @@ impl FormerUsers {
         cx: &Context<'_>,
         change: &TypeChange<'_>,
         permitted: &ResourceSet,
+        deleted: &DeletedBackends,
     ) {
         self.add_other_streams(cx, change, permitted);
         let Some(client) = change.client else { return };
@@ -69,6 +71,9 @@ impl FormerUsers {
             if can_delay_removal(cx, dropped.target()) && change.was_subscribed(dropped.referrer())
             {
                 let target = (dropped.target().clone(), dropped.name().clone());
+                let is_deleted =
+                    dropped.target() == cx.cluster_type.url() && deleted.contains(dropped.name());
+                let user = User::unsent(cx, drains && !is_deleted);
                 self.insert(Some(target), change.key(dropped.referrer()), user);
             }
         });

@@ -14,8 +14,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
 
-use portolan_analysis::pieces::{MovingHost, MovingHosts};
-use portolan_core::Name;
+use portolan_analysis::pieces::{HostId, MovingHost, MovingHosts};
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 
 use super::candidates::Candidates;
@@ -32,7 +31,7 @@ use crate::StepAsideReason::TimeLimit;
 #[derive(Debug, Default)]
 pub(super) struct HostWaits {
     /// By resource, the hosts that wait by themselves.
-    waiting: BTreeMap<Key, Vec<(Name, WaitEnd)>>,
+    waiting: BTreeMap<Key, Vec<(HostId, WaitEnd)>>,
     /// By resource, the first host whose wait is over.
     pub(super) ended: BTreeMap<Key, EarlyEnd>,
     /// Why a host must not even wait with its unit.
@@ -66,7 +65,7 @@ impl HostWaits {
                 evidence: RunEvidence::find(cx, candidates, resource, &open),
             };
             for host in moving.hosts() {
-                let last_clock = last_clocks.get(&(resource.clone(), host.name.clone()));
+                let last_clock = last_clocks.get(&(resource.clone(), host.id.clone()));
                 search.decide(host, last_clock.copied(), &mut waits);
             }
         }
@@ -87,14 +86,11 @@ impl HostWaits {
         clocks: &mut HostClocks,
     ) -> Option<Mix> {
         let hosts = self.waiting.remove(key)?;
-        let names = Vec::from_iter(hosts.iter().map(|(host, _)| host.clone()));
+        let ids = Vec::from_iter(hosts.iter().map(|(host, _)| host.clone()));
         let old = candidates.old.lookup(url, name).present()?;
         let published = cx.target.lookup(url, name).present()?;
-        let resource = candidates
-            .moving_hosts
-            .get(key)?
-            .mix(old, published, &names);
-        for host in names {
+        let resource = candidates.moving_hosts.get(key)?.mix(old, published, &ids);
+        for host in ids {
             clocks.extend(self.clocks.remove_entry(&(key.clone(), host)));
         }
         Some(Mix { resource, hosts })
@@ -131,7 +127,7 @@ impl HostSearch<'_> {
         if may_wait_alone || last_clock.is_some() {
             waits
                 .clocks
-                .insert((self.resource.clone(), host.name.clone()), clock);
+                .insert((self.resource.clone(), host.id.clone()), clock);
         }
         if obstacle.is_some() || end.at <= cx.now {
             let why = obstacle.clone().unwrap_or_else(|| TimeLimit.into());
@@ -144,7 +140,7 @@ impl HostSearch<'_> {
             waits.obstacle = waits.obstacle.take().or(obstacle);
         } else if may_wait_alone {
             let waiting = waits.waiting.entry(self.resource.clone()).or_default();
-            waiting.push((host.name.clone(), end));
+            waiting.push((host.id.clone(), end));
         } else {
             waits.clusters_of_unit.append(clusters);
         }
@@ -172,7 +168,7 @@ impl HostSearch<'_> {
                     .candidates
                     .moving_hosts_since_baseline(self.cx)
                     .get(self.resource);
-                let earlier = since_baseline.and_then(|moving| moving.get(&host.name));
+                let earlier = since_baseline.and_then(|moving| moving.get(&host.id));
                 earlier.is_some_and(|earlier| earlier.starts_like(host))
             }
         }

@@ -107,7 +107,8 @@ impl SafeTimes {
     }
 
     /// Sets the client's drain time, during which connections of a replaced listener continue with its old configuration.
-    /// Default 600 s, as Envoy's `--drain-time-s`. The removal of clusters that such a listener refers to is delayed as long.
+    /// Default 600 s, as Envoy's `--drain-time-s`. The removal of clusters that such a listener refers to is delayed as long,
+    /// unless only deleted routes and TCP proxies used them.
     /// The same applies to route configurations that the client subscribes to and no listener refers to, and to their
     /// clusters, for at most the [maximum delay](Self::with_max_update_delay) and the
     /// [grace period](Self::with_grace_period) longer.

@@ -10,6 +10,7 @@ use proptest::sample::select;
 
 use super::restarted_server::{LINKS, Link, Run};
 use crate::record;
+use crate::transitions::harness::{nacks, secs};
 
 const CLUSTERS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -121,4 +122,17 @@ fn the_record_of_unknown_clusters_is_unchanged() {
     record::compare("unknown_clusters", 100, &histories(), |history| {
         play(history).0.behaviour()
     });
+}
+
+proptest! {
+    #![proptest_config(crate::seeded::config(300))]
+
+    #[test]
+    fn each_route_arrives_after_its_cluster_and_no_nack_follows(history in histories()) {
+        let (mut run, last) = play(&history);
+        prop_assert!(!last.is_missing_in(&run.pair.client), "{}", run.pair.transcript());
+        run.pair.take_events();
+        run.pair.advance(secs(600));
+        prop_assert_eq!(nacks(&run.pair.take_events()), 0);
+    }
 }

@@ -10,6 +10,7 @@ use portolan_testkit::fixture::{self, Fixture};
 pub(crate) const TYPES: usize = 6;
 pub(crate) const CDS: usize = 1;
 pub(crate) const EDS: usize = 2;
+pub(crate) const RDS: usize = 4;
 
 /// How a delta response reports a name that does not exist.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -10,4 +10,5 @@ mod reader;
 mod repairs;
 mod reports;
 mod retry;
+mod unknown_clusters;
 mod within_a_turn;

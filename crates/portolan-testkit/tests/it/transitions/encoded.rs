@@ -221,3 +221,56 @@ fn a_discovered_host_that_takes_over_requests_gets_the_short_wait() {
     source.remove(&VIRTUAL_HOST, ["r/blog"]);
     expect_arrival(&mut pair, &source, (&VIRTUAL_HOST, "r/*"), 2);
 }
+
+/// The cluster `b` with `wait_for_warm_on_init: false`.
+fn cluster_without_pause() -> ResourceBuilder {
+    let body = cluster("b").build().unwrap().body().to_vec();
+    Resource::builder(CLUSTER, "b", [body, field(54, "")].concat())
+}
+
+#[test]
+fn the_ack_of_a_cluster_without_wait_for_warm_on_init_does_not_end_the_wait() {
+    let source = source(routes(&["a"]));
+    let mut pair = connect(&source);
+    source.put([cluster_without_pause(), endpoints("b"), routes(&["b"])]);
+    expect_arrival(&mut pair, &source, (&ROUTE, "r"), 4);
+}
+
+#[test]
+fn a_move_to_an_old_dns_cluster_without_wait_for_warm_on_init_does_not_wait() {
+    const STRICT_DNS: usize = 1;
+    let body = [field(1, "b"), integer(2, STRICT_DNS), field(54, "")].concat();
+    let source = source(routes(&["a"]));
+    let mut pair = connect(&source);
+    source.put([Resource::builder(CLUSTER, "b", body)]);
+    pair.advance(secs(5));
+    source.put([routes(&["b"])]);
+    pair.drive();
+    let published = routes(&["b"]).build().unwrap().body();
+    assert_eq!(pair.client.resources(&ROUTE)["r"].body(), published);
+}
+
+/// Like [`routes`], but all hosts have one name.
+fn namesakes(clusters: &[&str]) -> ResourceBuilder {
+    let mut body = field(1, "r");
+    for (position, cluster) in clusters.iter().enumerate() {
+        let route = [field(1, field(1, "/")), field(2, field(1, cluster))].concat();
+        let domain = field(2, format!("h{position}"));
+        body.extend(field(
+            2,
+            [field(1, "service"), domain, field(3, route)].concat(),
+        ));
+    }
+    Resource::builder(ROUTE, "r", body)
+}
+
+#[test]
+fn each_of_several_hosts_with_one_name_waits_by_itself() {
+    let source = source(namesakes(&["a", "a", "a"]));
+    let mut pair = connect(&source);
+    source.put([cluster("b"), namesakes(&["b", "a", "c"])]);
+    pair.drive();
+    let mix = namesakes(&["a", "a", "c"]).build().unwrap();
+    assert_eq!(pair.client.resources(&ROUTE)["r"].body(), mix.body());
+    expect_arrival(&mut pair, &source, (&ROUTE, "r"), 20);
+}

@@ -4,6 +4,7 @@
 mod busy;
 mod constant_moves;
 mod delays;
+mod deleted_backends;
 mod discovered;
 mod empty_clusters;
 mod encoded;

@@ -328,7 +328,7 @@ fn a_restarted_server_stops_waiting_for_a_client_with_clusters_in_its_bootstrap(
     let version = pair.client.resources(&LISTENER)["l"].version().clone();
     pair.connect_to(&source);
     pair.client.resume(&LISTENER, [], [("l", version.as_str())]);
-    for (pause, to, wait) in [(3, "b", 2), (20, "new", 0)] {
+    for (pause, to, wait) in [(3, "b", 0), (2, "early", 20), (40, "late", 0)] {
         pair.advance(secs(pause));
         source.put(resources(to));
         pair.advance(secs(wait));

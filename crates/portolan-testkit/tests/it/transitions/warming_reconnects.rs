@@ -128,3 +128,66 @@ fn the_kept_endpoints_of_a_removed_cluster_do_not_wait_for_a_source() {
         assert!(has_settled(&pair.take_events()), "{}", pair.transcript());
     }
 }
+
+/// An Envoy that has reconnected while the cluster `late` is warming.
+fn reconnected_beside_a_warming_cluster(
+    kind: EnvoyMux,
+    is_restart: bool,
+) -> (TestSource, Pair<CheckedEnvoy>) {
+    let (source, mut pair) = serving(kind, inline(&["a", "ready"], "a"));
+    source.put([fixture::cluster("late")]);
+    pair.advance(secs(1));
+    if is_restart {
+        pair.connect_to(&source);
+    } else {
+        pair.connect();
+    }
+    pair.advance(secs(3));
+    (source, pair)
+}
+
+#[test]
+fn a_move_after_a_reconnect_waits_while_envoy_withholds_its_request_for_clusters() {
+    for kind in EnvoyMux::ALL {
+        for is_restart in [false, true] {
+            let (source, mut pair) = reconnected_beside_a_warming_cluster(kind, is_restart);
+            let next = inline(&["b"], "b").into_iter();
+            publish(&source, next.chain([fixture::cluster("late")]));
+            pair.advance(secs(1));
+            assert_eq!(pair.client.envoy.listeners()["l"], "to=a", "{kind:?}");
+            source.put([fixture::endpoints("late", "1")]);
+            pair.drive();
+            let listeners = pair.client.envoy.listeners();
+            assert_eq!(listeners["l"], "to=b", "{}", pair.transcript());
+            expect_no_faults(&pair);
+        }
+    }
+}
+
+#[test]
+fn a_move_to_an_active_cluster_does_not_wait_for_the_request_for_clusters() {
+    for kind in EnvoyMux::ALL {
+        let (source, mut pair) = reconnected_beside_a_warming_cluster(kind, false);
+        source.put([fixture::tcp_listener("l").routes_to("ready")]);
+        pair.drive();
+        assert_eq!(pair.client.envoy.listeners()["l"], "to=ready", "{kind:?}");
+    }
+}
+
+#[test]
+fn a_move_in_the_first_second_of_a_stream_waits_unless_it_is_in_the_first_snapshot() {
+    for kind in EnvoyMux::ALL {
+        for is_first_snapshot in [false, true] {
+            let (source, mut pair) = serving(kind, routed_to("a"));
+            pair.connect();
+            if !is_first_snapshot {
+                pair.drive();
+            }
+            source.put([fixture::cluster("b"), fixture::route("r", ["b"])]);
+            pair.advance(secs(1));
+            let expected = if is_first_snapshot { "to=b" } else { "to=a" };
+            let routes = pair.client.envoy.routes();
+            assert_eq!(routes["r"], expected, "{}", pair.transcript());
+        }
+    }
+}

@@ -18,7 +18,7 @@ use portolan_core::TypeUrl;
 use portolan_engine::{Event, Variant};
 
 use self::type_state::TypeState;
-use crate::model::content::{Content, Contents, KINDS, TYPES, number, of_type};
+use crate::model::content::{CDS, Content, Contents, KINDS, RDS, TYPES, number, of_type};
 use crate::model::message::ModelResponse;
 use crate::model::store::Store;
 
@@ -144,9 +144,12 @@ impl RequestEvent {
 
 impl Checker {
     pub(crate) fn new(rules: Rules, unacked: [Unacked; TYPES]) -> Self {
+        let mut types = unacked.map(TypeState::new);
+        // The ACK of the routes' cluster may have been lost with the previous stream.
+        types[RDS].new_clusters = usize::from(types[CDS].unacked.names.contains(&0));
         Self {
             rules,
-            types: unacked.map(TypeState::new),
+            types,
             newest: 0,
             read: 0,
             read_at_most: 0,

@@ -8,7 +8,7 @@ use portolan_engine::Variant;
 use super::type_state::{Batch, ClientState, Required, Sent, Touched, TypeState};
 use super::{AFTER_TIMEOUT, Checker, Last, UNREAD};
 use crate::model::content::{
-    CDS, Content, Contents, EDS, KINDS, Missing, Quality, assignment, of_type,
+    CDS, Content, Contents, EDS, KINDS, Missing, Quality, RDS, assignment, of_type,
 };
 use crate::model::message::ModelResponse;
 
@@ -49,6 +49,7 @@ impl Checker {
             true => self.check_full_state(response, &changed, contents)?,
             false => self.check_partial(response, &entries, &changed, (generation, contents))?,
         };
+        self.count_repairs(at, &entries, &changed);
         if !self.rules.unsplit {
             self.types[at].release(&changed);
         }
@@ -71,6 +72,26 @@ impl Checker {
         }
         self.last = Some(Last { at, generation });
         Ok(())
+    }
+
+    /// Counts the arrivals of the routes' cluster, and the routes that follow them. Must run before the response is recorded.
+    fn count_repairs(&mut self, at: usize, entries: &Touched, changed: &BTreeSet<usize>) {
+        let ty = &mut self.types[at];
+        for (number, content) in entries {
+            if ty.may_repair(*number) && !ty.allows(*number, *content) && !changed.contains(number)
+            {
+                *ty.repairs.entry(*number).or_default() += 1;
+            }
+        }
+        let was_sent = ty.last_response.contains_key(&0)
+            && matches!(ty.states.get(&0), Some(ClientState::Has(_)));
+        if at == CDS
+            && self.rules.aggregated
+            && !was_sent
+            && matches!(entries.get(&0), Some(Some(_)))
+        {
+            self.types[RDS].new_clusters += 1;
+        }
     }
 
     /// A change waits until the client has read the previous one, unless that only removed resources. Only a third removal
@@ -216,7 +237,7 @@ impl Checker {
         self.check_invalid(response)?;
         for (number, content) in entries {
             self.check_name(at, *number, *content, contents)?;
-            let is_required = ty.allows(*number, *content);
+            let is_required = ty.allows(*number, *content) || ty.may_repair(*number);
             let released = ty.batches.iter().filter(|batch| batch.released);
             let mut hit = released.chain(hit.iter().copied());
             let is_nacked_with = hit.any(|batch| batch.contains(*number));

@@ -117,6 +117,10 @@ pub(super) struct TypeState {
     pub(super) children: Vec<(usize, u64)>,
     pub(super) unacked: Unacked,
     pub(super) suspects: Suspects,
+    /// How often the client was newly sent the cluster to which all resources of this type refer.
+    pub(super) new_clusters: usize,
+    /// How often each name was sent for no other reason than a new cluster.
+    pub(super) repairs: BTreeMap<usize, usize>,
 }
 
 impl TypeState {
@@ -266,6 +270,12 @@ impl TypeState {
             || self.allowed.contains(&number)
             || self.suspects.is_due(number)
             || (content.is_none() && (is_missing || is_kept))
+    }
+
+    /// A NACKed resource may be sent again once for each arrival of its cluster (C-196).
+    pub(super) fn may_repair(&self, number: usize) -> bool {
+        let repairs = self.repairs.get(&number).copied().unwrap_or(0);
+        self.suspects.has(number) && repairs < self.new_clusters
     }
 
     /// Allows all names in the next response.
