@@ -33,6 +33,7 @@ mod rounds;
 #[cfg(feature = "steering")]
 mod rows;
 mod secrets;
+mod separate_streams;
 mod sparse;
 #[cfg(all(feature = "schema", feature = "steering"))]
 mod stale_hosts;

@@ -4,11 +4,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan_core::Snapshot;
 use portolan_core::internal::lock;
-use portolan_engine::Holdings;
+use portolan_engine::{Arrival, Holdings};
 use tokio::sync::oneshot;
 
 /// The number of unanswered inspections of a stream. Its task can be busy.
 const MAX_INSPECTIONS: usize = 16;
+
+/// The number of arrivals that wait for a busy task. Above it, the stream re-sends all NACKed resources instead.
+const MAX_ARRIVALS: usize = 64;
 
 /// Receives the resources that the client of a stream has.
 pub(crate) type Inspection = oneshot::Sender<StreamInspection>;
@@ -32,6 +35,8 @@ pub(crate) struct Commands {
     pub(crate) resend_nacked: bool,
     /// End the delays of the current transition.
     pub(crate) end_delays: bool,
+    /// The resources that have arrived on other streams of the node.
+    pub(crate) arrivals: Vec<Arrival>,
     pub(crate) inspections: Vec<Inspection>,
 }
 
@@ -49,6 +54,16 @@ impl Mailbox {
 
     pub(super) fn end_delays(&self) {
         self.put(|commands| commands.end_delays = true);
+    }
+
+    pub(super) fn add_arrival(&self, arrival: Arrival) {
+        self.put(|commands| {
+            if commands.arrivals.len() < MAX_ARRIVALS {
+                commands.arrivals.push(arrival);
+            } else {
+                commands.resend_nacked = true;
+            }
+        });
     }
 
     /// Adds an inspection. Drops it if there are too many.

@@ -1,17 +1,19 @@
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::{Duration, SystemTime};
 
-use portolan_core::Node;
 use portolan_core::internal::{NodeStreams, StreamKind, lock};
+use portolan_core::well_known::{ENDPOINT, SECRET};
+use portolan_core::{Node, TypeUrl};
+use portolan_engine::Arrival;
 
 use super::StreamProgress;
 use super::commands::{Commands, Inspection, Mailbox};
 use crate::StreamInfo;
 
-/// The records of all streams by node id. A stream locks it only when it opens or closes.
+/// The records of all streams by node id. An ADS stream that is alone locks it only when it opens or closes.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     nodes: Mutex<Nodes>,
@@ -31,6 +33,8 @@ pub(super) struct Slot {
     task: Waker,
     progress: Mutex<StreamProgress>,
     updates: AtomicUsize,
+    /// Whether the node has had a stream for a single type, and another stream, while this one was open.
+    has_siblings: AtomicBool,
 }
 
 impl Slot {
@@ -44,6 +48,7 @@ impl Slot {
             task,
             progress: Mutex::new(StreamProgress::new(connected)),
             updates: AtomicUsize::new(0),
+            has_siblings: AtomicBool::new(false),
         }
     }
 
@@ -63,6 +68,14 @@ impl Slot {
     pub(super) fn inspect(&self, inspection: Inspection) {
         self.mailbox.inspect(inspection);
         self.task.wake_by_ref();
+    }
+
+    /// The type of a stream that is not aggregated.
+    fn only_type(&self) -> Option<&TypeUrl> {
+        match self.info.peer().stream_kind() {
+            Some(StreamKind::Single(url)) => Some(url),
+            _ => None,
+        }
     }
 
     pub(super) fn take_commands(&self) -> Option<Commands> {
@@ -92,10 +105,36 @@ impl Index {
         let mut nodes = self.lock();
         let slots = nodes.entry(slot.node.id().into()).or_default();
         slots.push(Arc::clone(slot));
+        // The first slot has the flag if any has. Two ADS streams with one ID belong to different clients.
+        if slots[0].has_siblings.load(Ordering::Relaxed) {
+            slot.has_siblings.store(true, Ordering::Relaxed);
+        } else if slots.len() > 1 && slot.only_type().or_else(|| slots[0].only_type()).is_some() {
+            for sibling in &*slots {
+                sibling.has_siblings.store(true, Ordering::Relaxed);
+            }
+        }
         if let Some(kind) = slot.info.peer().stream_kind() {
             lock(&self.kinds).opened(slot.node.id(), kind);
         }
         slots.len() == 1
+    }
+
+    /// Passes the resources that have arrived on one stream to the node's other streams.
+    pub(super) fn share_arrival(&self, from: &Arc<Slot>, arrival: &Arrival) {
+        if !from.has_siblings.load(Ordering::Relaxed) {
+            return;
+        }
+        for slot in self.of_node(from.node.id()) {
+            // A node can have a stream for each assignment and secret, and none of these refers to a cluster or a secret.
+            let may_need_it = match slot.only_type() {
+                Some(url) => *url != ENDPOINT && *url != SECRET && Some(url) != from.only_type(),
+                None => from.only_type().is_some(),
+            };
+            if may_need_it {
+                slot.mailbox.add_arrival(arrival.clone());
+                slot.task.wake_by_ref();
+            }
+        }
     }
 
     /// Removes the record of this stream. The node may have others.

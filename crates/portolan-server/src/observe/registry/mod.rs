@@ -1,7 +1,7 @@
 //! The versions that each node received, ACKed and NACKed.
 //!
 //! Each stream has its own record, which its task writes and readers copy. The index is only locked when a stream opens
-//! or closes, and while a reader copies pointers.
+//! or closes, and while a reader, or a stream of a node with several, copies pointers.
 //!
 //! The registry stores versions, NACKs, delays and ended streams, but no resources. For those, a reader wakes the task of a stream, which
 //! answers between two responses. A copy would cost time for each publication, and a lock would let a reader delay a stream. The answer
