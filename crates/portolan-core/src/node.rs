@@ -1,4 +1,7 @@
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 
@@ -16,11 +19,19 @@ use bytes::Bytes;
 /// });
 /// ```
 ///
-/// A client can claim any node. To decide who gets a secret, use the [`Peer`](crate::Peer) instead.
+/// A client can claim any node. If the node hash reads the node, a client certificate alone therefore grants no secrets. Choose the
+/// group by the [`Peer`](crate::Peer) instead, or verify the node in an admission check.
 ///
 /// The server reads the node from the first request of a stream. Later requests cannot change it.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Default)]
 pub struct Node {
+    /// Each method that reveals a field must use [`claims`](Self::claims), so that `reads` misses nothing.
+    claims: Claims,
+    reads: Option<NodeReads>,
+}
+
+#[derive(Clone, Default, PartialEq)]
+struct Claims {
     id: String,
     cluster: String,
     locality: Locality,
@@ -35,23 +46,22 @@ impl Node {
     /// Creates a node with this id and no other fields.
     #[must_use]
     pub fn new(id: impl Into<String>) -> Self {
-        Self {
-            id: id.into(),
-            ..Self::default()
-        }
+        let mut node = Self::default();
+        node.claims.id = id.into();
+        node
     }
 
     /// Sets the cluster, which is the name of the proxy fleet that the node belongs to.
     #[must_use]
     pub fn with_cluster(mut self, cluster: impl Into<String>) -> Self {
-        self.cluster = cluster.into();
+        self.claims.cluster = cluster.into();
         self
     }
 
     /// Sets the locality.
     #[must_use]
     pub fn with_locality(mut self, locality: Locality) -> Self {
-        self.locality = locality;
+        self.claims.locality = locality;
         self
     }
 
@@ -62,22 +72,22 @@ impl Node {
         key: impl Into<String>,
         value: impl Into<MetadataValue>,
     ) -> Self {
-        self.metadata.insert(key.into(), value.into());
+        self.claims.metadata.insert(key.into(), value.into());
         self
     }
 
     /// Sets the name and version of the client program, for example `envoy` and `1.36.0`.
     #[must_use]
     pub fn with_user_agent(mut self, name: impl Into<String>, version: impl Into<String>) -> Self {
-        self.user_agent_name = name.into();
-        self.user_agent_version = version.into();
+        self.claims.user_agent_name = name.into();
+        self.claims.user_agent_version = version.into();
         self
     }
 
     /// Adds a feature that the client supports.
     #[must_use]
     pub fn with_client_feature(mut self, feature: impl Into<String>) -> Self {
-        self.client_features.push(feature.into());
+        self.claims.client_features.push(feature.into());
         self
     }
 
@@ -85,50 +95,50 @@ impl Node {
     #[doc(hidden)]
     #[must_use]
     pub fn with_raw(mut self, raw: impl Into<Bytes>) -> Self {
-        self.raw = raw.into();
+        self.claims.raw = raw.into();
         self
     }
 
     /// The id. It is empty if the client did not send one.
     #[must_use]
     pub fn id(&self) -> &str {
-        &self.id
+        &self.claims().id
     }
 
     /// The cluster.
     #[must_use]
     pub fn cluster(&self) -> &str {
-        &self.cluster
+        &self.claims().cluster
     }
 
     /// The locality.
     #[must_use]
     pub fn locality(&self) -> &Locality {
-        &self.locality
+        &self.claims().locality
     }
 
     /// The metadata, by key.
     #[must_use]
     pub fn metadata(&self) -> &BTreeMap<String, MetadataValue> {
-        &self.metadata
+        &self.claims().metadata
     }
 
     /// Name of the client program.
     #[must_use]
     pub fn user_agent_name(&self) -> &str {
-        &self.user_agent_name
+        &self.claims().user_agent_name
     }
 
     /// Version of the client program.
     #[must_use]
     pub fn user_agent_version(&self) -> &str {
-        &self.user_agent_version
+        &self.claims().user_agent_version
     }
 
     /// The features that the client supports. Unknown features have no effect.
     #[must_use]
     pub fn client_features(&self) -> &[String] {
-        &self.client_features
+        &self.claims().client_features
     }
 
     /// The encoded `envoy.config.core.v3.Node`, including extensions.
@@ -137,15 +147,79 @@ impl Node {
     /// node of an Envoy has about 60 kB.
     #[must_use]
     pub fn raw(&self) -> &Bytes {
-        &self.raw
+        &self.claims().raw
     }
 
     /// Removes [`raw`](Self::raw) from the node.
     #[doc(hidden)]
     #[must_use]
     pub fn without_raw(mut self) -> Self {
-        self.raw = Bytes::new();
+        self.claims.raw = Bytes::new();
         self
+    }
+
+    /// A copy that records in `reads` whether any field of it, or of one of its clones, is read.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn recording_reads(&self, reads: &NodeReads) -> Self {
+        Self {
+            claims: self.claims().clone(),
+            reads: Some(reads.clone()),
+        }
+    }
+
+    /// The node for a purpose that cannot change its group, such as its status. Reads of the result are not recorded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unrecorded(self: &Arc<Self>) -> Arc<Self> {
+        if self.reads.is_none() {
+            return Arc::clone(self);
+        }
+        Arc::new(Self {
+            claims: self.claims.clone(),
+            reads: None,
+        })
+    }
+
+    fn claims(&self) -> &Claims {
+        if let Some(reads) = &self.reads {
+            reads.0.store(true, Ordering::Release);
+        }
+        &self.claims
+    }
+}
+
+impl PartialEq for Node {
+    fn eq(&self, other: &Self) -> bool {
+        self.claims() == other.claims()
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let claims = self.claims();
+        f.debug_struct("Node")
+            .field("id", &claims.id)
+            .field("cluster", &claims.cluster)
+            .field("locality", &claims.locality)
+            .field("metadata", &claims.metadata)
+            .field("user_agent_name", &claims.user_agent_name)
+            .field("user_agent_version", &claims.user_agent_version)
+            .field("client_features", &claims.client_features)
+            .field("raw", &claims.raw)
+            .finish()
+    }
+}
+
+/// Records whether a [`Node`] was read. If a source never reads the node, the client's claims cannot choose its resources.
+#[derive(Clone, Debug, Default)]
+pub struct NodeReads(Arc<AtomicBool>);
+
+impl NodeReads {
+    /// Whether any field was read so far.
+    #[must_use]
+    pub fn any(&self) -> bool {
+        self.0.load(Ordering::Acquire)
     }
 }
 

@@ -12,7 +12,7 @@
 //! 4. Generates one file per package with clients and servers, the module tree, and `descriptors.bin`, which contains the linked schema
 //!    with options but without comments. `strings.rs` lists the strings in the requests of Envoy's other services.
 //! 5. Writes the validation rules of all messages as tables to `crates/portolan-consistency/src/schema/generated`. An unknown kind of
-//!    rule is an error. Also writes the table of field numbers to `crates/portolan-core/src/internal/generated`.
+//!    rule is an error. Also writes the tables of field numbers and of secret fields to `crates/portolan-core/src/internal/generated`.
 
 mod documentation;
 mod families;
@@ -24,6 +24,7 @@ mod plan;
 mod rules;
 mod rust;
 mod schema;
+mod secret_fields;
 mod sources;
 mod strings;
 
@@ -39,7 +40,7 @@ use crate::packages::Packages;
 use crate::rust::Files;
 use crate::schema::Schema;
 
-const FIELD_NUMBERS: &str = "crates/portolan-core/src/internal/generated";
+const CORE_TABLES: &str = "crates/portolan-core/src/internal/generated";
 const TYPES: &str = "crates/portolan-types/src/generated";
 const PLAN: &str = "crates/portolan-consistency/src/schema/generated";
 const TESTBED: &str = "crates/portolan-testkit/src/testbed/generated";
@@ -81,7 +82,7 @@ fn run() -> Result<()> {
             plan::generate(schema.pool(), sources::unreleased(root)?)?,
         ),
         (TESTBED, testbed(root)?),
-        (FIELD_NUMBERS, field_numbers::generate(schema.pool())?),
+        (CORE_TABLES, core_tables(&schema)?),
     ] {
         let target = root.join(directory);
         if check {
@@ -102,6 +103,12 @@ fn types(schema: &Schema, descriptors: Vec<u8>) -> Result<Files> {
     let mut files = rust::generate(&schema.files(), &gates, OWN_ANY)?;
     strings::add(schema.pool(), &gates, &mut files)?;
     files.insert("descriptors.bin".to_owned(), descriptors);
+    Ok(files)
+}
+
+fn core_tables(schema: &Schema) -> Result<Files> {
+    let mut files = field_numbers::generate(schema.pool())?;
+    files.extend(secret_fields::generate(schema.pool())?);
     Ok(files)
 }
 

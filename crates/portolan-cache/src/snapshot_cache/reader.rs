@@ -43,7 +43,7 @@ impl<H: NodeHash> SnapshotCacheReader<H> {
         if self.store.groups().get(&key).is_none() {
             self.check_new_group(&key)?;
         }
-        let (group, place) = self.store.join(&key, node, peer, waker);
+        let (group, place) = self.store.join(&key, &node.unrecorded(), peer, waker);
         let view = GroupView::new(Arc::clone(&self.store), group, place, peer.stream_kind());
         Ok((key, Box::new(view)))
     }

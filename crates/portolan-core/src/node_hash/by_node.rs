@@ -5,7 +5,8 @@ use crate::{Locality, Node, Peer, StreamError};
 
 /// This node hash uses `node.id` as the key of the group, so each node has a group of its own. It denies a node without an id.
 ///
-/// A client can claim any id. If groups have secrets, compare the id with the [`Peer`] in an admission check.
+/// A client can claim any id. Remote clients therefore receive secrets only with an admission check, which should compare the id
+/// with the [`Peer`].
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct NodeId;
@@ -35,7 +36,8 @@ impl NodeHash for NodeId {
 /// # Ok::<(), portolan_core::StreamError>(())
 /// ```
 ///
-/// A client can claim any cluster. If groups have secrets, compare the cluster with the [`Peer`] in an admission check.
+/// A client can claim any cluster. Remote clients therefore receive secrets only with an admission check, which should compare the
+/// cluster with the [`Peer`].
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct NodeCluster;

@@ -87,6 +87,7 @@ pub fn group_name<K: GroupKey>(key: &K) -> String {
 /// ```
 ///
 /// The server calls the node hash once per stream. The node is the client's own claim, while the transport has verified the peer.
+/// Without an admission check, a client certificate therefore grants secrets only if the node hash does not read the node.
 pub trait NodeHash: Debug + Send + Sync + 'static {
     /// The type that identifies a group.
     type Key: GroupKey;

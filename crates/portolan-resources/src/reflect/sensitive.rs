@@ -3,30 +3,15 @@
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
+use portolan_core::internal::UNMARKED_SECRET_FIELDS;
 use portolan_types::FILE_DESCRIPTOR_SET;
 use prost::Message;
-
-/// Fields with secrets that the schema does not mark.
-const UNMARKED: &[&str] = &[
-    "envoy.config.core.v3.GrpcService.GoogleGrpc.CallCredentials.access_token",
-    "envoy.config.core.v3.GrpcService.GoogleGrpc.CallCredentials.google_refresh_token",
-    "envoy.config.core.v3.GrpcService.GoogleGrpc.CallCredentials.GoogleIAMCredentials.authorization_token",
-    "envoy.config.core.v3.GrpcService.GoogleGrpc.CallCredentials.ServiceAccountJWTAccessCredentials.json_key",
-    "envoy.config.trace.v3.LightstepConfig.access_token",
-    "envoy.extensions.filters.http.api_key_auth.v3.Credential.key",
-    "envoy.extensions.filters.http.aws_lambda.v3.Credentials.secret_access_key",
-    "envoy.extensions.filters.http.aws_lambda.v3.Credentials.session_token",
-    "envoy.extensions.filters.http.mcp_router.v3.McpRouter.session_signing_key",
-    "envoy.extensions.grpc_service.call_credentials.access_token.v3.AccessTokenCredentials.token",
-    "envoy.extensions.grpc_service.call_credentials.google_iam.v3.GoogleIamCredentials.authorization_token",
-    "envoy.extensions.grpc_service.call_credentials.google_refresh_token.v3.GoogleRefreshTokenCredentials.token",
-    "envoy.extensions.grpc_service.call_credentials.service_account_jwt_access.v3.ServiceAccountJwtAccessCredentials.json_key",
-];
 
 /// The full names of the fields with secrets.
 static SENSITIVE: LazyLock<HashSet<String>> = LazyLock::new(|| {
     let set = FileSet::decode(FILE_DESCRIPTOR_SET).expect("the committed schema decodes");
-    let mut names = HashSet::from_iter(UNMARKED.iter().map(|name| (*name).to_owned()));
+    let unmarked = UNMARKED_SECRET_FIELDS.iter();
+    let mut names = HashSet::from_iter(unmarked.map(|name| (*name).to_owned()));
     for file in set.files {
         add_marked(&file.package, &file.messages, &mut names);
     }

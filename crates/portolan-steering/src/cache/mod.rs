@@ -231,7 +231,7 @@ impl<H: NodeHash> Source for SteeredCache<H> {
     ) -> Result<Box<dyn View>, StreamError> {
         let (key, inner) = self.reader.open_group(node, peer, waker.clone())?;
         let settings = &self.steering.groups.settings;
-        let stream = Stream::new(node, peer, waker, settings);
+        let stream = Stream::new(&node.unrecorded(), peer, waker, settings);
         let view = SteeredView::new(self.lease(&key), stream, inner, settings);
         Ok(Box::new(view))
     }
