@@ -25,6 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
+use tonic::transport::server::Connected;
 use tower::ServiceExt as _;
 
 use crate::wrong_port::WrongPortLog;
@@ -34,13 +35,14 @@ const MAX_IDLE: Duration = Duration::from_secs(75);
 /// The further time for a slow client to read the end of its last response.
 const GRACE: Duration = Duration::from_secs(300);
 
-/// Serves HTTP/1.1 and HTTP/2 until the future is dropped. Each request has a [`ConnectInfo`] with a [`SocketAddr`].
+/// Serves HTTP/1.1 and HTTP/2 until the future is dropped. Each request has a [`ConnectInfo`] with a [`SocketAddr`], and tonic's
+/// `TcpConnectInfo`, which also has the address of the server.
 pub async fn serve_http(listener: TcpListener, routes: Router) -> Infallible {
     serve(listener, routes, max_http_connections()).await
 }
 
 async fn serve(
-    mut listener: impl Listener<Addr = SocketAddr>,
+    mut listener: impl Listener<Addr = SocketAddr, Io: Connected>,
     routes: Router,
     max_connections: usize,
 ) -> Infallible {
@@ -64,17 +66,19 @@ async fn serve(
 }
 
 async fn serve_connection(
-    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    stream: impl AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
     peer: SocketAddr,
     routes: Router,
     usage: Usage,
     wrong_port: Arc<WrongPortLog>,
 ) {
     let of_requests = usage.clone();
+    let addresses = stream.connect_info();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let open_request = of_requests.open_request();
         wrong_port.note_request(peer, request.uri().path());
         request.extensions_mut().insert(ConnectInfo(peer));
+        request.extensions_mut().insert(addresses.clone());
         let response = routes.clone().oneshot(request);
         async move {
             let Ok(response) = response.await;

@@ -13,7 +13,6 @@ use portolan_core::Peer;
 use portolan_server::XdsServer;
 use portolan_server::transport::{is_authenticated, is_local};
 use tonic::Status;
-use tonic::transport::server::TcpConnectInfo;
 
 use crate::reply::Problem;
 
@@ -67,7 +66,7 @@ impl Operators {
         match self {
             Self::Local => self.guard(xds, routes).layer(map_request(as_own_listener)),
             Self::WithoutCertificate => routes.layer(map_request(as_own_listener)),
-            Self::Chosen(_) => self.guard(xds, routes).layer(map_request(as_from_tonic)),
+            Self::Chosen(_) => self.guard(xds, routes),
         }
     }
 
@@ -102,7 +101,7 @@ impl Denial {
     fn reason(self) -> &'static str {
         match self {
             Self::Remote => {
-                "the client is on another machine; to admit it, call `Admin::with_token` or `Admin::with_operators`"
+                "the client may be on another machine, because it does not connect from 127.0.0.1 or ::1 to a loopback address; to admit it, call `Admin::with_token` or `Admin::with_operators`"
             }
             Self::UnknownAddress => {
                 "the client's address is unknown, so it counts as remote; on an axum server, use `into_make_service_with_connect_info::<SocketAddr>()`; to admit remote clients, call `Admin::with_token` or `Admin::with_operators`"
@@ -155,14 +154,4 @@ pub(crate) fn is_grpc(request: &HeaderMap) -> bool {
 fn address_of(extensions: &Extensions) -> Option<SocketAddr> {
     let ConnectInfo(address) = extensions.get()?;
     Some(*address)
-}
-
-/// Adds the address in the form that a function for `with_peer` usually reads.
-async fn as_from_tonic(mut request: Request) -> Request {
-    let info = TcpConnectInfo {
-        local_addr: None,
-        remote_addr: address_of(request.extensions()),
-    };
-    request.extensions_mut().insert(info);
-    request
 }

@@ -56,7 +56,7 @@ impl XdsServerBuilder {
     }
 
     /// Sets the admission check, which can deny streams. Default: the server accepts all streams, but
-    /// [refuses secrets](crate::AdmitAll) to anonymous clients on other machines.
+    /// [refuses secrets](crate::AdmitAll) to remote clients that could claim any group.
     pub fn with_admission(mut self, admission: impl Admission) -> Self {
         self.config.admission = Some(Arc::new(admission));
         self
@@ -74,7 +74,7 @@ impl XdsServerBuilder {
     }
 
     /// Sets how the server reads the [`Peer`] from the extensions of a call. Default: from tonic's transport, which
-    /// has the address and the client certificate.
+    /// has the address and the client certificate, or from axum's `ConnectInfo<SocketAddr>`.
     ///
     /// Use it for a custom transport, for the listener of another tonic version, or to derive another identity from the
     /// certificate. A client without an address counts as remote. If the function panics, the server denies the call.

@@ -24,8 +24,8 @@ pub enum CloseReason {
     NoNode,
     /// The client broke a rule of the protocol, or exceeded a limit. Status as for [`Unreadable`](Self::Unreadable).
     Protocol(ProtocolError),
-    /// The [`Admission`](crate::Admission) check denied the stream, or a later request. Without a check, an anonymous client
-    /// would have [received a secret](crate::AdmitAll). The error determines the status.
+    /// The [`Admission`](crate::Admission) check denied the stream, or a later request. Without a check, the client
+    /// was [refused a secret](crate::AdmitAll). The error determines the status.
     NotAdmitted(StreamError),
     /// The source denied the node, for example because it belongs to no node group. The error determines the status.
     SourceDenied(StreamError),
@@ -44,7 +44,8 @@ pub enum CloseReason {
         answered: bool,
     },
     /// The stream has reached its [maximum age](crate::XdsServerBuilder::with_max_stream_age). Status as for
-    /// [`Drained`](Self::Drained).
+    /// [`Drained`](Self::Drained). Also the reason if the server closed the connection instead of sending a secret, because the
+    /// client's certificate had expired.
     Expired {
         /// Whether the server sent a response on the stream.
         answered: bool,

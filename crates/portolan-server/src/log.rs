@@ -32,6 +32,7 @@ pub(crate) struct ClientLog {
     connected: Limited,
     slow_admission: Limited,
     denied: Limited,
+    expired_certificate: Limited,
     no_snapshot: Limited,
     unknown_names: Limited,
     unknown_service: Limited,
@@ -99,6 +100,33 @@ impl ClientLog {
                 suppressed,
                 "client denied"
             )
+        });
+    }
+
+    /// This is routine in a fleet with short-lived certificates.
+    pub(crate) fn closed_after_expiry(&self, stream: &StreamInfo) {
+        let (node, peer) = node_and_peer(stream);
+        self.expired_certificate.write(node, |suppressed| {
+            tracing::info!(
+                node,
+                peer,
+                suppressed,
+                "connection closed before a secret, because its client certificate has expired"
+            );
+        });
+    }
+
+    pub(crate) fn secret_after_expiry(&self, stream: &StreamInfo) {
+        let (node, peer) = node_and_peer(stream);
+        let remedy = "the server cannot close this connection; listen on TCP with `Incoming`, or limit the age of connections, as with tonic's `max_connection_age` and `with_max_stream_age`";
+        self.expired_certificate.write(node, |suppressed| {
+            tracing::warn!(
+                node,
+                peer,
+                remedy,
+                suppressed,
+                "secret sent to a client whose certificate has expired"
+            );
         });
     }
 

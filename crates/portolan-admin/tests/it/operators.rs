@@ -147,7 +147,7 @@ async fn answers(admin: &Admin, address: Option<&str>) -> Vec<(StatusCode, Strin
 }
 
 #[tokio::test]
-async fn merged_routes_admit_only_loopback_addresses_by_default() {
+async fn merged_routes_admit_only_localhost_by_default() {
     let admin = admin(|xds| xds);
     for address in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
         for (status, _) in answers(&admin, Some(address)).await {
@@ -156,6 +156,7 @@ async fn merged_routes_admit_only_loopback_addresses_by_default() {
     }
     for (address, cause) in [
         (Some(REMOTE), "another machine"),
+        (Some("127.0.0.6:1"), "another machine"),
         (None, "into_make_service_with_connect_info"),
     ] {
         for (status, body) in answers(&admin, address).await {

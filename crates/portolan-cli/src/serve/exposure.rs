@@ -1,7 +1,7 @@
 //! Keeps the secrets in the files from clients that could claim any group.
 //!
-//! The server itself refuses secrets to anonymous clients. The CLI knows its flags and files, so it reports the mistake before a proxy
-//! is affected. It also protects one group's folder from the certificates of another group.
+//! The server itself refuses secrets to such clients. The CLI knows its flags and files, so it reports the mistake before a proxy is
+//! affected. It also knows which secrets all groups share, and lets each certificate read those.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

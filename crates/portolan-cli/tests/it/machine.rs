@@ -188,6 +188,23 @@ async fn refused_connections_appear_in_the_status_and_the_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_status_fails_while_a_limit_of_streams_or_groups_refuses_a_proxy() {
+    for (flag, reason) in [
+        ("--max-streams=1", "limit of 1 streams"),
+        ("--max-groups=1", "limit of 1 node groups"),
+    ] {
+        let server = PipedServer::start("true", &[flag]);
+        let _first = server.node("first").await.unwrap();
+        let channel = connect(&server.xds).await.unwrap();
+        if let Ok(mut second) = Delta::open(channel, "second", &[CLUSTER]).await {
+            second.next().await.unwrap_err();
+        }
+        let (code, text) = eventually(&server.page, &["status"], "a stream was refused");
+        assert!(code == 1 && text.contains(reason), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_to_the_page_and_the_metrics_stop_nothing() {
     let server = PipedServer::start("ulimit -n 64", &[]);
     let mut client = server.node("proxy").await.unwrap();

@@ -1,8 +1,10 @@
-//! The record of connections that the server could not take. Their clients have no stream, so no node shows the problem.
+//! The record of connections and streams that the server could not take. Their clients have no stream, so no node shows the problem.
 
+use std::fmt::Display;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
+use portolan_core::LogLimit;
 use portolan_core::internal::lock;
 use tokio::time::Instant;
 
@@ -20,7 +22,7 @@ pub(crate) struct Refusals {
     counter: RefusalCounter,
 }
 
-/// The connections that the server has refused recently. Their clients may still be trying to connect.
+/// The connections and streams that the server has refused recently at a limit. Their clients may still be trying to connect.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RefusedConnections {
@@ -48,6 +50,15 @@ impl Refusals {
                 format!("the server cannot accept connections: {error}")
             }
         };
+        self.remember(reason);
+    }
+
+    /// Records a stream that exceeds a limit of the server or of its source. The metrics of streams count it.
+    pub(crate) fn record_stream(&self, limit: &dyn Display) {
+        self.remember(LogLimit::cut(format_args!("a stream was refused: {limit}")));
+    }
+
+    fn remember(&self, reason: String) {
         let since = match self.recent() {
             Some(earlier) => earlier.since,
             None => SystemTime::now(),

@@ -5,7 +5,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use portolan_core::internal::unpoisoned;
-use portolan_core::{Node, View};
+use portolan_core::{Node, StreamErrorKind, View};
 
 use super::state::{Call, OpenStream};
 use crate::limits::admission::decide;
@@ -63,12 +63,7 @@ pub(super) async fn open(
         _ => Some(wait_for_start(stream, &first).await?),
     };
     let node = Arc::new(node);
-    let waker = Waker::from(Arc::clone(&stream.signal));
-    let mut view = stream
-        .server
-        .source
-        .open(&node, stream.info.peer(), waker)
-        .map_err(CloseReason::SourceDenied)?;
+    let mut view = open_view(stream, &node)?;
     stream.info.set_group(view.group());
     if call.method != Method::Fetch {
         stream.info.set_standing(view.wake_selectively());
@@ -101,6 +96,20 @@ pub(super) async fn open(
         first,
         start,
     })
+}
+
+/// Lets the source choose the group of the stream.
+fn open_view(stream: &OpenStream, node: &Arc<Node>) -> Result<Box<dyn View>, CloseReason> {
+    let server = &stream.server;
+    let node = stream.secret_access.node_for_source(node);
+    let waker = Waker::from(Arc::clone(&stream.signal));
+    let opened = server.source.open(&node, stream.info.peer(), waker);
+    if let Err(error) = &opened
+        && error.kind() == StreamErrorKind::Exhausted
+    {
+        server.refusals.record_stream(error);
+    }
+    opened.map_err(CloseReason::SourceDenied)
 }
 
 /// Waits while too many other streams start.

@@ -1,20 +1,27 @@
-//! Keeps private keys and generic secrets from anonymous clients.
+//! Keeps secrets from clients that could claim any group.
 //!
-//! A client is anonymous if it may be on another machine, has neither a certificate nor an identity, and the server has no admission
-//! check. The check reads each response before it is sent, so it covers all services and variants, and keys in listeners and clusters.
+//! A client may receive secrets if the server has an admission check, or if the client is local. A certificate or an identity is enough
+//! only if the source does not read the node, because the client could otherwise name the group of another certificate. The check reads
+//! each response before it is sent, so it covers all services and variants, and secrets in resources of any type.
 //!
-//! A delta client that resumes with its secrets needs no response with them. It is refused too, so that the problem shows when the
-//! server is deployed, and not at the next rotation of a certificate.
+//! A client that resumes with its secrets needs no response with them. It is refused too, so that the problem shows when the server is
+//! deployed, and not at the next rotation of a certificate.
 //!
 //! The stream ends instead of omitting the resource. In SotW, an omitted listener or cluster would be deleted.
 
 use std::cell::RefCell;
+use std::mem::take;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::is_confidential;
-use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
-use portolan_core::{ReportedVersions, Resource, Snapshot, StreamError, TypeUrl};
+use portolan_core::internal::{NodeReads, is_confidential};
+use portolan_core::well_known::{
+    CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
+};
+use portolan_core::{
+    Node, ReportedVersions, Resource, Snapshot, StreamError, SubscriptionChange, TypeUrl,
+};
 use portolan_engine::Response;
 use tokio::time::timeout;
 
@@ -31,15 +38,28 @@ const CLOSE_DELAY: Duration = Duration::from_secs(5);
 /// The status message is cut at its end, which has the remedy.
 const MAX_NAME_LEN: usize = 64;
 
-const TYPES_WITH_SECRETS: [TypeUrl; 3] = [SECRET, LISTENER, CLUSTER];
+static TYPES_WITH_SECRETS: [TypeUrl; 8] = [
+    SECRET,
+    LISTENER,
+    FILTER_CHAIN,
+    CLUSTER,
+    ROUTE,
+    SCOPED_ROUTE,
+    VIRTUAL_HOST,
+    EXTENSION_CONFIG,
+];
 
-const REMEDY: &str = "require client certificates or set an `Admission`; on a trusted network, call `with_admission(AdmitAll)`, or pass --trust-clients to `portolan serve`";
+const ANONYMOUS: &str = "the client is neither local nor authenticated; set an `Admission`, or require client certificates and group by `PeerIdentity`; on a trusted network, call `with_admission(AdmitAll)`, or pass --trust-clients to `portolan serve`";
+
+const CHOOSES_GROUP: &str = "the client has a certificate, but its node chooses its group; add `.with_admission(check)` with an `Admission` that compares the node with `peer().identity()`, or group by `PeerIdentity`; if each certificate may read the secrets of all groups, add `.with_admission(AdmitAll)`; for `portolan serve`, pass --client-identity or --trust-clients";
 
 /// Whether a stream may receive secrets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum SecretAccess {
     Granted,
-    /// The client is anonymous, but no response had a secret so far.
+    /// The client has a certificate or an identity. It has access until the source reads its node.
+    Authenticated(NodeReads),
+    /// The client has no access, but no response had a secret so far.
     Anonymous,
     /// A response had a secret, so the stream is ending.
     Refused,
@@ -48,51 +68,111 @@ pub(super) enum SecretAccess {
 impl SecretAccess {
     pub(super) fn of(server: &Shared, call: &Call) -> Self {
         let extensions = &call.head.extensions;
-        let is_trusted = server.config.admission.is_some()
-            || is_authenticated(&call.peer, extensions)
-            || is_local(&call.peer, extensions);
-        if is_trusted {
+        if server.config.admission.is_some() || is_local(&call.peer, extensions) {
             Self::Granted
+        } else if is_authenticated(&call.peer, extensions) {
+            Self::Authenticated(NodeReads::default())
         } else {
             Self::Anonymous
         }
     }
+
+    /// The node to pass to the source.
+    pub(super) fn node_for_source(&self, node: &Arc<Node>) -> Arc<Node> {
+        match self {
+            Self::Authenticated(reads) => Arc::new(node.recording_reads(reads)),
+            _ => Arc::clone(node),
+        }
+    }
+
+    /// Meaningful only after the source has opened the view.
+    fn is_granted(&self) -> bool {
+        match self {
+            Self::Granted => true,
+            Self::Authenticated(reads) => !reads.any(),
+            Self::Anonymous | Self::Refused => false,
+        }
+    }
 }
 
-/// Finds a secret among the resources with which an anonymous delta client resumes.
+/// Finds a secret among the resources with which a client without access resumes.
 #[derive(Debug, Default)]
 pub(super) struct ResumedSecrets {
-    /// For each of [`TYPES_WITH_SECRETS`], the reported names that were not yet looked up.
-    names: [RefCell<Vec<Bytes>>; 3],
+    /// One element for each of [`TYPES_WITH_SECRETS`].
+    types: [RefCell<ResumedType>; TYPES_WITH_SECRETS.len()],
     found: RefCell<Option<Resource>>,
+}
+
+/// The resources of one type that were not yet looked up.
+#[derive(Debug, Default)]
+struct ResumedType {
+    names: Vec<Bytes>,
+    has_wildcard: bool,
+    /// Whether the next subscription describes them. A SotW client reports only one version for the subscription in its first request.
+    /// `None` before that request.
+    awaits_subscription: Option<bool>,
 }
 
 impl ResumedSecrets {
     pub(super) fn of(stream: &OpenStream) -> Option<Box<Self>> {
-        (stream.secret_access == SecretAccess::Anonymous).then(Box::default)
+        (!stream.secret_access.is_granted()).then(Box::default)
     }
 
-    pub(super) fn note_request(&self, type_url: &str, versions: ReportedVersions<'_>) {
-        let ReportedVersions::OfResources(versions @ [_, ..]) = versions else {
+    pub(super) fn note_request(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
+        let Some(resumed) = self.of_type(type_url) else {
             return;
         };
-        for (url, names) in TYPES_WITH_SECRETS.iter().zip(&self.names) {
-            if url.as_str() == type_url {
-                names.replace(versions.iter().map(|(name, _)| name.clone()).collect());
+        match versions {
+            ReportedVersions::OfSet(version) => {
+                resumed
+                    .awaits_subscription
+                    .get_or_insert(!version.is_empty());
+            }
+            ReportedVersions::OfResources([]) => {}
+            ReportedVersions::OfResources(versions) => {
+                resumed.names = versions.iter().map(|(name, _)| name.clone()).collect();
             }
         }
     }
 
+    pub(super) fn note_subscription(&mut self, change: &SubscriptionChange<'_>) {
+        if let Some(resumed) = self.of_type(change.type_url.as_str())
+            && resumed.awaits_subscription == Some(true)
+        {
+            resumed.awaits_subscription = Some(false);
+            let names = change.added.iter();
+            resumed.names = Vec::from_iter(names.map(|name| Bytes::from(name.to_string())));
+            resumed.has_wildcard = change.wildcard;
+        }
+    }
+
+    fn of_type(&mut self, type_url: &str) -> Option<&mut ResumedType> {
+        let mut types = TYPES_WITH_SECRETS.iter();
+        let at = types.position(|url| url.as_str() == type_url)?;
+        Some(self.types[at].get_mut())
+    }
+
     pub(super) fn look_up(&self, snapshot: &Snapshot) {
-        for (url, names) in TYPES_WITH_SECRETS.iter().zip(&self.names) {
-            for name in names.take() {
+        for (url, resumed) in TYPES_WITH_SECRETS.iter().zip(&self.types) {
+            let mut resumed = resumed.borrow_mut();
+            for name in take(&mut resumed.names) {
                 if let Ok(name) = str::from_utf8(&name)
                     && let Some(resource) = snapshot.lookup(url, name).present()
-                    && is_confidential(resource)
                 {
-                    self.found.replace(Some(resource.clone()));
+                    self.check(resource);
                 }
             }
+            if take(&mut resumed.has_wildcard)
+                && let Some(set) = snapshot.set(url)
+            {
+                set.iter().for_each(|resource| self.check(resource));
+            }
+        }
+    }
+
+    fn check(&self, resource: &Resource) {
+        if is_confidential(resource) {
+            self.found.replace(Some(resource.clone()));
         }
     }
 
@@ -104,15 +184,15 @@ impl ResumedSecrets {
 impl OpenStream {
     /// Ends the report of an earlier refusal, if the node now has access.
     pub(super) fn note_admitted(&self) {
-        if self.secret_access == SecretAccess::Granted {
+        if self.secret_access.is_granted() {
             self.server.refused_secrets.forget(&self.info);
         }
     }
 
-    /// Fails if the response would give a secret to an anonymous client.
+    /// Fails if the response would give a secret to a client without access, or with an expired certificate.
     pub(super) fn check_secret_access(&mut self, response: &Response) -> Result<(), CloseReason> {
-        if self.secret_access == SecretAccess::Granted {
-            return Ok(());
+        if self.secret_access.is_granted() {
+            return self.check_certificate_expiry(response);
         }
         let mut resources = response.resources.iter();
         match resources.find(|resource| is_confidential(resource)) {
@@ -127,9 +207,11 @@ impl OpenStream {
         let kind = message.rsplit_once('.').map_or(message, |(_, kind)| kind);
         let kind = cut(kind, MAX_NAME_LEN);
         let name = cut(resource.name(), MAX_NAME_LEN);
-        let reason = format!(
-            "{kind} {name:?} has a private key or another secret, and the client is neither local nor authenticated; {REMEDY}"
-        );
+        let cause = match self.secret_access {
+            SecretAccess::Authenticated(_) => CHOOSES_GROUP,
+            _ => ANONYMOUS,
+        };
+        let reason = format!("{kind} {name:?} has a private key or another secret, and {cause}");
         self.secret_access = SecretAccess::Refused;
         self.server.refused_secrets.record(&self.info, &reason);
         CloseReason::NotAdmitted(StreamError::denied(reason))
@@ -137,7 +219,7 @@ impl OpenStream {
 
     /// Waits before the end of a stream that was refused a secret. Returns immediately for other streams.
     pub(super) async fn delay_refusal(&mut self) {
-        if self.secret_access != SecretAccess::Refused {
+        if !matches!(self.secret_access, SecretAccess::Refused) {
             return;
         }
         // Boxed, because each open stream would otherwise keep the memory for this future.

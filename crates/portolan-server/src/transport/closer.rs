@@ -100,7 +100,7 @@ impl Closer {
         !self.closed.load(Ordering::Acquire) && self.silence.is_long()
     }
 
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.task.wake();
     }

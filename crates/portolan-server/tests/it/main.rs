@@ -11,6 +11,7 @@ mod claims;
 mod client;
 mod closing;
 mod confirmations;
+mod expired_certificates;
 mod faults;
 mod fetch;
 mod health;

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
+use axum::extract::ConnectInfo;
+use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
 use portolan_core::{Peer, Resource, TypeUrl};
 use portolan_server::{AdmitAll, XdsServer};
 use portolan_types::envoy::config::core::v3::{DataSource, data_source::Specifier};
@@ -42,7 +43,7 @@ fn secret(content: Type) -> Vec<u8> {
     Secret { name, r#type }.encode_to_vec()
 }
 
-fn generic_secret() -> Vec<u8> {
+pub(crate) fn generic_secret() -> Vec<u8> {
     secret(Type::GenericSecret(GenericSecret {
         secret: Some(inline("hunter2")),
         ..GenericSecret::default()
@@ -50,7 +51,7 @@ fn generic_secret() -> Vec<u8> {
 }
 
 /// A source with one resource, whose name is `a`.
-fn source_with(type_url: &TypeUrl, body: &[u8]) -> TestSource {
+pub(crate) fn source_with(type_url: &TypeUrl, body: &[u8]) -> TestSource {
     let source = TestSource::default();
     source.publish_of(type_url, &[("a", body)]);
     source
@@ -64,7 +65,7 @@ async fn open_from(xds: &XdsServer, path: &str, address: &str) -> Client {
     Client::open_with(xds, path, |call| call.extension(connection)).await
 }
 
-fn request(id: &str, type_url: &TypeUrl) -> DiscoveryRequest {
+pub(crate) fn request(id: &str, type_url: &TypeUrl) -> DiscoveryRequest {
     DiscoveryRequest {
         type_url: type_url.to_string(),
         resource_names: vec!["a".to_owned()],
@@ -79,7 +80,7 @@ async fn subscriber(xds: &XdsServer, id: &str, address: &str, type_url: &TypeUrl
 }
 
 /// Whether the client receives a response. Otherwise its stream must be denied without one.
-async fn is_served(mut client: Client) -> bool {
+pub(crate) async fn is_served(mut client: Client) -> bool {
     let Ok(trailers) = client.frame().await.into_trailers() else {
         return true;
     };
@@ -121,27 +122,75 @@ async fn each_service_and_variant_refuses_a_secret_to_a_remote_client() {
 
 #[tokio::test(start_paused = true)]
 async fn a_remote_client_that_resumes_with_its_secret_is_refused() {
-    let xds = server(&source_with(&SECRET, &generic_secret()));
-    let secret = Resource::builder(SECRET, "a", generic_secret());
-    let version = secret.build().unwrap().version().to_string();
-    let resumption = DeltaDiscoveryRequest {
-        initial_resource_versions: [("a".to_owned(), version)].into(),
-        node: Some(node("n")),
-        type_url: SECRET.to_string(),
-        resource_names_subscribe: vec!["a".to_owned()],
-        ..DeltaDiscoveryRequest::default()
-    };
-    let client = open_from(&xds, DELTA, REMOTE).await;
-    client.send(&resumption);
-    assert!(!is_served(client).await);
-    assert!(reasons(&xds)[0].contains(r#"Secret "a" has"#));
+    let body = inline(KEY).encode_to_vec();
+    for type_url in [SECRET, ROUTE, VIRTUAL_HOST, EXTENSION_CONFIG] {
+        let xds = server(&source_with(&type_url, &body));
+        let resource = Resource::builder(type_url.clone(), "a", body.clone());
+        let version = resource.build().unwrap().version().to_string();
+        let resumption = DeltaDiscoveryRequest {
+            initial_resource_versions: [("a".to_owned(), version)].into(),
+            node: Some(node("n")),
+            type_url: type_url.to_string(),
+            resource_names_subscribe: vec!["a".to_owned()],
+            ..DeltaDiscoveryRequest::default()
+        };
+        let client = open_from(&xds, DELTA, REMOTE).await;
+        client.send(&resumption);
+        assert!(!is_served(client).await, "{type_url}");
+        assert!(reasons(&xds)[0].contains(r#" "a" has a private key"#));
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_loopback_addresses_are_local() {
+async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
+    let source = source_with(&ROUTE, &inline(KEY).encode_to_vec());
+    let builder = XdsServer::builder(Arc::new(source));
+    let xds = builder.with_resend_after_restart(false).build();
+    let mut local = subscriber(&xds, "local", "127.0.0.1:1", &ROUTE).await;
+    let resumption = DiscoveryRequest {
+        version_info: local.response().await.version_info,
+        ..request("n", &ROUTE)
+    };
+    let client = open_from(&xds, SOTW, REMOTE).await;
+    client.send(&resumption);
+    assert!(!is_served(client).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_from_localhost_is_local_only_at_a_loopback_address() {
+    let xds = server(&source_with(&SECRET, &generic_secret()));
+    for (own_address, expected) in [
+        ("127.0.0.2:1", true),
+        ("[::ffff:127.0.0.1]:1", true),
+        ("192.0.2.1:1", false),
+    ] {
+        let connection = TcpConnectInfo {
+            local_addr: own_address.parse().ok(),
+            remote_addr: "127.0.0.1:2".parse().ok(),
+        };
+        let client = Client::open_with(&xds, SOTW, |call| call.extension(connection)).await;
+        client.send(&request("n", &SECRET));
+        assert_eq!(is_served(client).await, expected, "{own_address}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_address_from_axum_makes_a_client_local() {
+    let xds = server(&source_with(&SECRET, &generic_secret()));
+    for (address, expected) in [("127.0.0.1:1", true), (REMOTE, false)] {
+        let connection = ConnectInfo(address.parse::<SocketAddr>().unwrap());
+        let client = Client::open_with(&xds, SOTW, |call| call.extension(connection)).await;
+        client.send(&request("n", &SECRET));
+        assert_eq!(is_served(client).await, expected, "{address}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_addresses_of_localhost_are_local() {
     let xds = server(&source_with(&SECRET, &generic_secret()));
     for (address, expected) in [
-        ("127.0.0.2:1", true),
+        ("127.0.0.1:1", true),
+        ("127.0.0.6:1", false),
         ("[::1]:1", true),
         ("[::ffff:127.0.0.1]:1", true),
         ("[::ffff:192.0.2.1]:1", false),

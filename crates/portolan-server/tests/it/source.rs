@@ -91,6 +91,7 @@ impl Source for TestSource {
         if let Some(error) = &state.error {
             return Err(error.clone());
         }
+        let node = node.unrecorded();
         assert!(!node.raw().is_empty() || node.id().is_empty());
         state.opened += 1;
         let id = state.opened;

@@ -47,7 +47,7 @@ impl PublishStatus {
     /// The groups follow whose new authorities wait for a rollback or a rollout. The [name](Cause::name) of this cause is
     /// `trust_withheld`.
     ///
-    /// In a `ControlPlane`, the list ends with the groups whose anonymous nodes are refused their secrets. The
+    /// In a `ControlPlane`, the list ends with the groups whose nodes are refused their secrets. The
     /// [name](Cause::name) of this cause is `secrets_refused`. Such a problem ends when the nodes are admitted or disconnect, and at
     /// the latest 40 s after the last refusal.
     #[must_use]

@@ -26,7 +26,7 @@
 //! ```
 //!
 //! The server handles a request like a [`Fetch`](portolan_server::Method::Fetch) call: the same admission, limits, callbacks
-//! and metrics apply. An [anonymous client](portolan_server::AdmitAll) that polls a secret gets the status 403.
+//! and metrics apply. A client that is [refused a secret](portolan_server::AdmitAll) gets the status 403.
 //!
 //! | path | resources |
 //! |---|---|

@@ -32,6 +32,7 @@ mod rest;
 mod rounds;
 #[cfg(feature = "steering")]
 mod rows;
+mod secret_access;
 mod secrets;
 mod separate_streams;
 mod sparse;

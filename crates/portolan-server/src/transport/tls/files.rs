@@ -5,19 +5,19 @@ use std::hash::BuildHasher;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use foldhash::fast::FixedState;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::{
     NoServerSessionStorage, VerifierBuilderError, WebPkiClientVerifier,
 };
 use tokio_rustls::rustls::{self, RootCertStore, ServerConfig};
-use webpki::{EndEntityCert, KeyUsage};
 
 use super::key_type;
+use crate::peer::not_after;
 
 /// The keys that both providers of rustls support, and Envoy too.
 const PORTABLE_KEYS: &str = "ECDSA P-256 or P-384, or RSA with 2048 to 4096 bits";
@@ -251,22 +251,6 @@ fn expiry(path: &Path, chain: &[CertificateDer<'_>]) -> Result<SystemTime, TlsEr
         Ok(expires)
     } else {
         Err(TlsError::new(path, Problem::Expired))
-    }
-}
-
-/// The end of a certificate's validity.
-///
-/// `webpki` has no accessor for it, but its error for an expired certificate contains it.
-fn not_after(certificate: &CertificateDer<'_>) -> Result<SystemTime, webpki::Error> {
-    let certificate = EndEntityCert::try_from(certificate)?;
-    let end_of_time = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    let usage = KeyUsage::server_auth();
-    match certificate.verify_for_usage(&[], &[], &[], end_of_time, usage, None, None) {
-        Err(webpki::Error::CertExpired { not_after, .. }) => {
-            Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(not_after.as_secs()))
-        }
-        Err(error) => Err(error),
-        Ok(_) => Err(webpki::Error::UnknownIssuer),
     }
 }
 
