@@ -67,7 +67,7 @@ fn route(name: &str, service: &Service) -> Route {
         .with_retries(build::retry_policy("connect-failure,refused-stream", 2))
         .with_filter_config("limit", &build::local_rate_limit(service.limit, SECOND));
     match service.is_public {
-        true => route.without_filter("jwt"),
+        true => route.with_filter_config("jwt", &build::skip_jwt()),
         false => route,
     }
 }

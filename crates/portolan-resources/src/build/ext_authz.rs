@@ -17,7 +17,7 @@ use super::text::exactly;
 /// An HTTP filter that lets a gRPC authorization service decide about each request. `cluster` is its cluster, which needs HTTP/2.
 ///
 /// Envoy responds with 403 if the service fails, or does not respond within `timeout`. To exempt a route or a virtual host, use
-/// [`without_filter`](super::RouteScopeExt::without_filter).
+/// [`skip_ext_authz`].
 ///
 /// **A change to `cluster` resets its calls in flight**, so use an [`eds_cluster`](super::eds_cluster) if its endpoints change.
 ///
@@ -81,7 +81,30 @@ pub fn http_ext_authz(
     })
 }
 
-/// Enables [`ext_authz()`] or [`http_ext_authz`] for a route whose virtual host or route configuration disables the filter. Pass it
+/// Exempts a route, a virtual host or a route configuration from [`ext_authz()`] or [`http_ext_authz`]. Pass it to
+/// [`with_filter_config`](super::RouteScopeExt::with_filter_config).
+///
+/// Unlike [`without_filter`](super::RouteScopeExt::without_filter), it is safe if an earlier filter selects the route again.
+///
+/// It needs the feature `http-filters`, and gRPC clients NACK it.
+///
+/// ```
+/// use portolan_resources::build;
+/// use portolan_resources::build::all_setters::*;
+///
+/// let private = build::prefix_route("/orders", "shop").with_filter_config("authz", &build::require_ext_authz());
+/// let host = build::virtual_host("shop", ["*"], [private, build::prefix_route("/", "shop")]);
+/// let routes = build::route_configuration("routes", [host]).with_filter_config("authz", &build::skip_ext_authz());
+/// # drop(routes);
+/// ```
+#[must_use]
+pub fn skip_ext_authz() -> ExtAuthzPerRoute {
+    ExtAuthzPerRoute {
+        r#override: Some(Override::Disabled(true)),
+    }
+}
+
+/// Enables [`ext_authz()`] or [`http_ext_authz`] for a route whose virtual host or route configuration has [`skip_ext_authz`]. Pass it
 /// to [`with_filter_config`](super::RouteScopeExt::with_filter_config).
 ///
 /// It needs the feature `http-filters`, and gRPC clients NACK it.

@@ -9,6 +9,8 @@ use portolan_types::envoy::extensions::filters::network::http_connection_manager
 };
 use prost::{Message, Name};
 
+use super::address_rules::{AddressOf, resolve_ranges};
+
 /// Any message as an HTTP filter. Routes refer to `name` when they override the configuration, see
 /// [`RouteScopeExt`](super::RouteScopeExt).
 ///
@@ -17,7 +19,7 @@ use prost::{Message, Name};
 pub fn http_filter<M: Message + Name>(name: impl Into<String>, config: &M) -> HttpFilter {
     HttpFilter {
         name: name.into(),
-        config_type: Some(http::ConfigType::TypedConfig(packed(config))),
+        config_type: Some(http::ConfigType::TypedConfig(packed_for_http(config))),
         ..HttpFilter::default()
     }
 }
@@ -59,6 +61,13 @@ pub fn access_log<M: Message + Name>(name: impl Into<String>, config: &M) -> Acc
         config_type: Some(log::ConfigType::TypedConfig(packed(config))),
         ..AccessLog::default()
     }
+}
+
+/// The configuration of an HTTP filter, or its override. Only here is it known whether a range admits or refuses its clients.
+pub(super) fn packed_for_http<M: Message + Name>(config: &M) -> Any {
+    let mut config = packed(config);
+    resolve_ranges(&mut config, AddressOf::Unknown);
+    config
 }
 
 /// An `Any` is the configuration itself. No extension takes an `Any` in an `Any`.

@@ -25,7 +25,7 @@ const NO_ISSUER: &str = "https://no-issuer.invalid";
 
 /// An HTTP filter that denies requests without a valid JWT of this provider. For several issuers, use [`jwt_per_route`].
 ///
-/// To exempt a route, disable the filter there with [`RouteScopeExt::without_filter`](super::RouteScopeExt). Before Envoy
+/// To exempt a route, use [`skip_jwt`]. Before Envoy
 /// 1.39.1, `/public/..;/admin` takes the route for `/public/`, and some backends read that as `/admin`.
 #[must_use]
 pub fn jwt_authentication(provider: JwtProvider) -> JwtAuthentication {
@@ -51,7 +51,7 @@ pub fn jwt_authentication(provider: JwtProvider) -> JwtAuthentication {
 /// An HTTP filter with named requirements. A valid JWT of any of its providers meets a requirement.
 ///
 /// **Only the routes with [`require_jwt`] need a JWT.** To protect routes by default, set that on their virtual host or route
-/// configuration, and exempt some with [`without_filter`](super::RouteScopeExt::without_filter). Add the filter behind the one
+/// configuration, and exempt some with [`skip_jwt`]. Add the filter behind the one
 /// for CORS, because preflight requests have no JWT. gRPC clients NACK the filter.
 ///
 /// ```
@@ -119,6 +119,17 @@ fn add_requirement(
 pub fn require_jwt(requirement: impl Into<String>) -> PerRouteConfig {
     PerRouteConfig {
         requirement_specifier: Some(RequirementSpecifier::RequirementName(requirement.into())),
+    }
+}
+
+/// Exempts a route, a virtual host or a route configuration from a JWT filter. Pass it to
+/// [`with_filter_config`](super::RouteScopeExt::with_filter_config), with the name of that filter. gRPC clients NACK it.
+///
+/// Unlike [`without_filter`](super::RouteScopeExt::without_filter), it is safe if an earlier filter selects the route again.
+#[must_use]
+pub fn skip_jwt() -> PerRouteConfig {
+    PerRouteConfig {
+        requirement_specifier: Some(RequirementSpecifier::Disabled(true)),
     }
 }
 

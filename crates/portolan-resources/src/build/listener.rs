@@ -173,9 +173,9 @@ pub trait ListenerExt: Sized {
     /// claim any address.
     ///
     /// Each [`remote_range`](super::remote_range) in the RBAC filters of the listener's present chains then matches the address from
-    /// the header. For this, a connection manager with such a rule gets 0 [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops),
-    /// unless it has its own. Set the hops yourself to keep a `direct_remote_ip`, which matches the load balancer. The setter does not
-    /// reach the overrides of routes, or filters from ECDS.
+    /// the header. For this, a connection manager with an RBAC filter gets 0 [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops),
+    /// unless it has its own. Set the hops yourself to keep a `direct_remote_ip`, which matches the load balancer. In the overrides of
+    /// routes and in filters from ECDS, use [`forwarded_range`](super::forwarded_range).
     ///
     /// Envoy NACKs it on a UDP listener, and gRPC servers do not read the protocol.
     #[must_use]

@@ -69,6 +69,7 @@ mod ext_authz;
 mod ext_proc;
 mod extension;
 mod failover;
+mod filter_switch;
 mod format;
 mod global_rate_limit;
 mod grpc_authority;
@@ -123,7 +124,9 @@ pub use duration::duration;
 pub use endpoint::{LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment};
 pub use error::InvalidSetting;
 #[cfg(feature = "http-filters")]
-pub use ext_authz::{ExtAuthzExt, ext_authz, ext_authz_context, http_ext_authz, require_ext_authz};
+pub use ext_authz::{
+    ExtAuthzExt, ext_authz, ext_authz_context, http_ext_authz, require_ext_authz, skip_ext_authz,
+};
 #[cfg(feature = "http-filters")]
 pub use ext_proc::ext_proc;
 pub use extension::{access_log, http_filter, listener_filter, network_filter, transport_socket};
@@ -136,7 +139,9 @@ pub use health::{
 };
 #[doc(hidden)]
 pub use health_host::is_valid_host_header;
-pub use jwt::{JwtProviderExt, jwt_authentication, jwt_per_route, jwt_provider, require_jwt};
+pub use jwt::{
+    JwtProviderExt, jwt_authentication, jwt_per_route, jwt_provider, require_jwt, skip_jwt,
+};
 pub use listener::{
     FilterChainExt, GRPC_SERVER_LISTENER_TEMPLATE, ListenerExt, api_listener, filter_chain,
     grpc_server_listener, http_filter_chain, http_listener, listener, tcp_listener,
@@ -144,7 +149,10 @@ pub use listener::{
 pub use network_rbac::{network_rbac, network_rbac_with_proxy_protocol};
 pub use origins::wildcard_cors_policy;
 pub use rate_limit::{local_rate_limit, local_rate_limit_per_route};
-pub use rbac::{RbacPolicyExt, authenticated, rbac, rbac_per_route, rbac_policy, remote_range};
+pub use rbac::{
+    RbacPolicyExt, authenticated, forwarded_range, rbac, rbac_per_route, rbac_policy, remote_range,
+    skip_rbac,
+};
 pub use redirection::{Redirect, redirect};
 pub use retry::RetryPolicyExt;
 pub use route::{

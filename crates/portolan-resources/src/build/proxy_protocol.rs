@@ -193,7 +193,8 @@ mod tests {
     #[test]
     fn http_rules_read_the_header_as_with_0_trusted_hops() {
         let limited = guarded(private()).with_filter("limit", &build::global_rate_limit("d", "c"));
-        for manager in [guarded(private()), limited] {
+        let for_overrides = guarded([("none", build::rbac_policy([]))]);
+        for manager in [guarded(private()), limited, for_overrides] {
             let explicit = http(&manager.clone().with_trusted_hops(0));
             let expected = explicit.clone().with_proxy_protocol();
             assert_eq!(expected.filter_chains, explicit.filter_chains);
@@ -212,12 +213,12 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_keeps_its_bytes_if_it_has_no_range_or_chooses_its_hops() {
+    fn a_manager_keeps_its_bytes_if_it_has_no_rbac_filter_or_chooses_its_hops() {
         let balancers = Principal {
             identifier: Some(Identifier::DirectRemoteIp(CidrRange::default())),
         };
         for manager in [
-            guarded([("cart", build::rbac_policy([build::authenticated("cart")]))]),
+            build::http_connection_manager("routes").with_filter("cors", &build::cors()),
             guarded([("balancers", build::rbac_policy([balancers]))]).with_trusted_hops(0),
             guarded(private()).with_trusted_hops(2),
         ] {

@@ -2,11 +2,12 @@ use std::net::IpAddr;
 
 use portolan_types::envoy::config::core::v3::CidrRange;
 use portolan_types::envoy::config::rbac::v3::permission::Rule;
-use portolan_types::envoy::config::rbac::v3::principal::{Authenticated, Identifier, Set};
+use portolan_types::envoy::config::rbac::v3::principal::{Authenticated, Identifier};
 use portolan_types::envoy::config::rbac::v3::{Permission, Policy, Principal, Rbac as Rules, rbac};
 use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRoute};
 use portolan_types::envoy::r#type::matcher::v3::{PathMatcher, path_matcher};
 
+use super::address_rules::{pair, set_of};
 use super::text::{exactly, with_prefix};
 
 /// An HTTP filter that responds with 403 to requests that no policy allows. Each policy has a name.
@@ -45,6 +46,15 @@ pub fn rbac_per_route<S: Into<String>>(
     }
 }
 
+/// Exempts a route, a virtual host or a route configuration from an [`rbac()`] filter. Pass it to
+/// [`with_filter_config`](super::RouteScopeExt::with_filter_config). A more specific [`rbac_per_route`] applies its policies again.
+///
+/// Unlike [`without_filter`](super::RouteScopeExt::without_filter), it is safe if an earlier filter selects the route again.
+#[must_use]
+pub fn skip_rbac() -> RbacPerRoute {
+    RbacPerRoute::default()
+}
+
 /// Allows all requests of these principals, unless you add conditions. Without principals, it allows none.
 #[must_use]
 pub fn rbac_policy(principals: impl IntoIterator<Item = Principal>) -> Policy {
@@ -78,32 +88,58 @@ pub fn authenticated(name: impl Into<String>) -> Principal {
     }))
 }
 
-/// Clients in a range of IP addresses. By default, a client cannot enter the range by sending a header.
+/// Clients in a range of IP addresses. A client can neither enter the range nor evade a ban by sending a header.
 ///
-/// In a filter of a connection manager, [`http_filter_chain`](super::http_filter_chain) makes it match the address of the
-/// connection (`direct_remote_ip`). Behind an HTTP load balancer, that is the address of the load balancer, so set
-/// [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops) there. It then matches the forwarded address (`remote_ip`). In the filters
-/// of a listener [with the PROXY protocol](super::ListenerExt::with_proxy_protocol), it matches the header's address.
+/// The client's address is that of the connection. If the listener reads the [PROXY protocol](super::ListenerExt::with_proxy_protocol),
+/// it is the one in that header. Behind an HTTP load balancer, set [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops),
+/// or the range matches the load balancer.
 ///
-/// **Setting `use_remote_address` or `xff_num_trusted_hops` yourself, for example in a patch, also selects the forwarded address.** With
-/// `use_remote_address: false` or any trusted hop, a client that reaches Envoy directly can pass with a forged `x-forwarded-for`.
+/// The builders apply these settings to the filters of a listener. They cannot see them from the override of a route, an ECDS filter or
+/// a manager that you pack yourself. There, the range compares both the connection's address and the forwarded one, and refuses the
+/// client if they disagree. The checks deny the cases in which that is not enough:
 ///
-/// In other places, such as the override of a route, the builders do not know the trusted hops. The principal then matches only if
-/// both the address of the connection and the forwarded address are in the range. To deny a range there, or to allow one behind a
-/// load balancer, create the `Principal` with `direct_remote_ip` or `remote_ip` yourself.
+/// | situation | remedy |
+/// |---|---|
+/// | the listener reads the PROXY protocol, or the manager has trusted hops | [`forwarded_range`] |
+/// | an ECDS filter or a later patch bans the range, and the manager has no trusted hops | `with_trusted_hops(0)` |
+/// | the manager of the filter sets `use_remote_address: false`, but no hops | `with_trusted_hops`, or remove the field |
 #[must_use]
 pub fn remote_range(address: IpAddr, prefix_length: u8) -> Principal {
-    let range = CidrRange {
+    principal(Identifier::AndIds(pair(cidr(address, prefix_length))))
+}
+
+/// Like [`remote_range`], for the override of a route or an ECDS filter behind a load balancer. It matches the address from the
+/// [PROXY protocol](super::ListenerExt::with_proxy_protocol) or the [trusted hops](super::HttpConnectionManagerExt::with_trusted_hops).
+///
+/// **Without one of these settings, a client can choose that address with `x-forwarded-for`.** The checks deny the range there. Give each
+/// further listener of the same routes `with_trusted_hops(0)`.
+///
+/// ```
+/// use portolan_resources::build;
+/// use portolan_resources::build::all_setters::*;
+///
+/// let manager = build::http_connection_manager("routes")
+///     .with_filter("rbac", &build::rbac::<&str>([]))
+///     .with_trusted_hops(1);
+/// let office = build::rbac_policy([build::forwarded_range("192.0.2.0".parse()?, 24)]);
+/// let route = build::prefix_route("/admin/", "admin")
+///     .with_filter_config("rbac", &build::rbac_per_route([("office", office)]));
+/// # drop((manager, route));
+/// # Ok::<(), std::net::AddrParseError>(())
+/// ```
+#[must_use]
+#[doc(alias = "remote_ip")]
+pub fn forwarded_range(address: IpAddr, prefix_length: u8) -> Principal {
+    let forwarded = Identifier::RemoteIp(cidr(address, prefix_length));
+    // The repetition lets the checks tell this range from a handwritten `remote_ip`, whose author may trust the header.
+    principal(Identifier::AndIds(set_of([forwarded.clone(), forwarded])))
+}
+
+fn cidr(address: IpAddr, prefix_length: u8) -> CidrRange {
+    CidrRange {
         address_prefix: address.to_string(),
         prefix_len: Some(prefix_length.into()),
-    };
-    let both = [
-        Identifier::DirectRemoteIp(range.clone()),
-        Identifier::RemoteIp(range),
-    ];
-    principal(Identifier::AndIds(Set {
-        ids: both.map(principal).into(),
-    }))
+    }
 }
 
 /// Setters for RBAC policies.
@@ -161,7 +197,9 @@ mod tests {
 
     use super::*;
     use crate::build::all_setters::*;
-    use crate::build::{global_rate_limit, http_connection_manager, http_filter_chain};
+    use crate::build::{
+        global_rate_limit, http_connection_manager, http_filter_chain, prefix_route,
+    };
 
     fn office() -> Principal {
         remote_range([192, 0, 2, 0].into(), 24)
@@ -210,6 +248,37 @@ mod tests {
         assert_eq!(principal_in(&by_hand), client);
         let not = |id: Principal| principal(Identifier::NotId(id.into()));
         assert_eq!(principal_in(&allowing(not(office()))), not(connection));
+    }
+
+    #[test]
+    fn use_remote_address_false_does_not_make_a_range_trust_the_header() {
+        let manager = HttpConnectionManager {
+            use_remote_address: Some(false),
+            ..allowing(office())
+        };
+        assert_eq!(principal_in(&manager), office());
+    }
+
+    #[test]
+    fn an_override_admits_by_both_addresses_and_refuses_by_either() {
+        let not = |id: Principal| principal(Identifier::NotId(id.into()));
+        let either = principal(Identifier::OrIds(pair(cidr([192, 0, 2, 0].into(), 24))));
+        for (action, written, expected) in [
+            (rbac::Action::Allow, office(), office()),
+            (rbac::Action::Allow, not(office()), not(either.clone())),
+            (rbac::Action::Deny, office(), either),
+            (rbac::Action::Deny, not(office()), not(office())),
+        ] {
+            let with_action = |principal| {
+                let mut config = rbac_per_route([("policy", rbac_policy([principal]))]);
+                let rules = config.rbac.as_mut().unwrap().rules.as_mut().unwrap();
+                rules.set_action(action);
+                config
+            };
+            let route = prefix_route("/", "web").with_filter_config("rbac", &with_action(written));
+            let sent: RbacPerRoute = route.typed_per_filter_config["rbac"].unpack().unwrap();
+            assert_eq!(sent, with_action(expected));
+        }
     }
 
     #[test]

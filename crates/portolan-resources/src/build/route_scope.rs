@@ -7,7 +7,8 @@ use portolan_types::envoy::config::route::v3::{
 use prost::{Message, Name};
 
 use super::escape::{literal_format, response_header_name};
-use super::extension::packed;
+use super::extension::packed_for_http;
+use super::filter_switch::{InnerOverrides, off_switch};
 use super::format::Format;
 
 /// Setters that a route, a virtual host, a route configuration and one cluster of a weighted route have in common.
@@ -68,6 +69,11 @@ pub trait RouteScopeExt: Sized {
     fn with_filter_config<M: Message + Name>(self, name: impl Into<String>, config: &M) -> Self;
 
     /// Disables the filter `name`.
+    ///
+    /// Envoy omits such a filter for the whole request, by the route that it selects first. If a filter such as Lua or
+    /// `json_to_metadata` then selects another route, **that route lacks the filter too**. For access filters, therefore prefer
+    /// [`skip_jwt`](super::skip_jwt), [`skip_rbac`](super::skip_rbac) and `skip_ext_authz`. This setter uses them by itself if the
+    /// routes inside already have overrides of that type under `name`.
     #[must_use]
     #[doc(alias = "disabled")]
     fn without_filter(self, name: impl Into<String>) -> Self {
@@ -140,7 +146,14 @@ macro_rules! setters {
             }
 
             fn with_filter_config<M: Message + Name>(mut self, name: impl Into<String>, config: &M) -> Self {
-                self.typed_per_filter_config.insert(name.into(), packed(config));
+                self.typed_per_filter_config.insert(name.into(), packed_for_http(config));
+                self
+            }
+
+            fn without_filter(mut self, name: impl Into<String>) -> Self {
+                let name = name.into();
+                let switch = off_switch(self.inner_overrides(&name));
+                self.typed_per_filter_config.insert(name, switch);
                 self
             }
         }

@@ -8,6 +8,7 @@ use hyper::Response;
 use portolan::prelude::*;
 use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::config::listener::v3::Listener;
+use portolan::types::envoy::config::rbac::v3::rbac::Action;
 use portolan::types::envoy::config::route::v3::route_match::{ConnectMatcher, PathSpecifier};
 use portolan::types::envoy::extensions::filters::http::rbac::v3::RbacPerRoute;
 use portolan_tests::{Backend, Envoy, EnvoyVersion, TestError, ensure, note};
@@ -34,6 +35,10 @@ const STATUSES: &[(&str, Ipv4Addr, &str, &str, u16)] = &[
     ("range", OTHER, "GET /", FOR_OFFICE, 403),
     ("range of a route", OFFICE, "GET /", "", 200),
     ("range of a route", OTHER, "GET /", FOR_OFFICE, 403),
+    ("ban of a route", OFFICE, "GET /", FOR_OTHER, 403),
+    ("ban of a route", OTHER, "GET /", "", 200),
+    ("route behind a hop", OTHER, "GET /", FOR_OFFICE, 200),
+    ("route behind a hop", OFFICE, "GET /", CLAIM_AND_OTHER, 403),
     ("range behind a hop", OTHER, "GET /", FOR_OFFICE, 200),
     ("range behind a hop", OFFICE, "GET /", FOR_OTHER, 403),
     ("range behind a hop", OFFICE, "GET /", CLAIM_AND_OTHER, 403),
@@ -117,11 +122,14 @@ fn listeners() -> Vec<Listener> {
     let all = || build::prefix_route("/", "web");
     let office = || build::rbac_policy([build::remote_range(OFFICE.into(), 16)]);
     let allowing = |policy| manager([all()]).with_filter("rbac", &build::rbac([("p", policy)]));
-    let for_route = RbacPerRoute {
-        rbac: Some(build::rbac([("p", office())])),
+    let overridden = |policy, action| {
+        let mut rules = build::rbac([("p", policy)]);
+        rules.rules.get_or_insert_default().set_action(action);
+        let for_route = RbacPerRoute { rbac: Some(rules) };
+        manager([all().with_filter_config("rbac", &for_route)])
+            .with_filter("rbac", &build::rbac([("p", build::rbac_policy([]))]))
     };
-    let overridden = manager([all().with_filter_config("rbac", &for_route)])
-        .with_filter("rbac", &build::rbac([("p", build::rbac_policy([]))]));
+    let forwarded = build::rbac_policy([build::forwarded_range(OFFICE.into(), 16)]);
     let local = build::rbac_policy([build::remote_range(OTHER.into(), 8)]);
 
     let rewritten = build::prefix_route("/img", "web").with_prefix_rewrite("/public/");
@@ -129,7 +137,8 @@ fn listeners() -> Vec<Listener> {
     let mut tunnel = all();
     tunnel.r#match.get_or_insert_default().path_specifier =
         Some(PathSpecifier::ConnectMatcher(ConnectMatcher {}));
-    let public = build::prefix_route("/public/", "web").without_filter("jwt");
+    let public =
+        build::prefix_route("/public/", "web").with_filter_config("jwt", &build::skip_jwt());
     let issuer = build::jwt_provider("issuer", "http://127.0.0.1/keys", "web");
     let mut jwt =
         manager([public, tunnel, all()]).with_filter("jwt", &build::jwt_authentication(issuer));
@@ -149,7 +158,12 @@ fn listeners() -> Vec<Listener> {
         .without_response_header("x-backend");
     vec![
         listener("range", &allowing(office())),
-        listener("range of a route", &overridden),
+        listener("range of a route", &overridden(office(), Action::Allow)),
+        listener("ban of a route", &overridden(office(), Action::Deny)),
+        listener(
+            "route behind a hop",
+            &overridden(forwarded, Action::Allow).with_trusted_hops(1),
+        ),
         listener(
             "range behind a hop",
             &allowing(office()).with_trusted_hops(1),

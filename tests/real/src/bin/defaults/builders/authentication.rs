@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use hyper::Response;
+use portolan::files::typed_config;
 use portolan::prelude::*;
+use portolan::types::Any;
 use portolan_tests::{Backend, TestError};
 
 use super::proxy::{Setup, cluster, to_echo};
@@ -64,7 +66,9 @@ pub(super) async fn http_service(envoy: &Path) -> Result<(), TestError> {
         .with_headers_to_backend(["X-Checked"]);
     let mut setup =
         Setup::new([to_echo("/private").with_filter_config("authz", &build::require_ext_authz())]);
-    setup.host = setup.host.without_filter("authz");
+    setup.host = setup
+        .host
+        .with_filter_config("authz", &build::skip_ext_authz());
     setup.manager = setup.manager.with_filter("authz", &filter);
     setup.clusters = vec![cluster("authorizer", &service)];
     let proxy = setup.start(envoy).await?;
@@ -79,4 +83,52 @@ pub(super) async fn http_service(envoy: &Path) -> Result<(), TestError> {
         .await?;
     answer.backend_got("x-checked", "/check/private?a")?;
     answer.expect(!answer.body.contains("client"), "no value of the client")
+}
+
+/// Envoy selects the route again after this script has set a header.
+const RESELECTING: &str = r#"
+"@type": type.googleapis.com/envoy.extensions.filters.http.lua.v3.Lua
+default_source_code:
+  inline_string: |
+    function envoy_on_request(request)
+      request:headers():replace("x-guard", request:headers():get("x-wanted") or "none")
+    end
+"#;
+
+pub(super) async fn reselected_routes(envoy: &Path) -> Result<(), TestError> {
+    let keys = Backend::start(KEYS).await?;
+    let refusing = Backend::answering(|_| {
+        let response = Response::builder().status(402);
+        response.body(String::new()).expect("the status is valid")
+    })
+    .await?;
+    let staff = build::jwt_provider("staff", "http://keys.example/", "keys");
+    let guards = [
+        ("jwt", Any::pack(&build::require_jwt("staff")), 401),
+        ("authz", Any::pack(&build::require_ext_authz()), 402),
+        ("rbac", Any::pack(&build::rbac_per_route::<&str>([])), 403),
+    ];
+    let mut setup = Setup::new(guards.iter().map(|(name, config, _)| {
+        let route = to_echo("/").with_header("x-guard", *name);
+        route.with_filter_config(*name, config)
+    }));
+    setup.manager = setup
+        .manager
+        .with_filter("script", &typed_config(RESELECTING)?)
+        .with_filter("jwt", &build::jwt_per_route([("staff", [staff])])?)
+        .with_filter("authz", &build::http_ext_authz("authorizer", "", TIMEOUT)?)
+        .with_filter("rbac", &build::rbac::<&str>([]));
+    // The evaluator cannot predict a forwarded request behind a script.
+    let open = build::direct_response("/", 200, "");
+    setup.host.routes.insert(guards.len(), open);
+    for (name, ..) in &guards {
+        setup.host = setup.host.without_filter(*name);
+    }
+    setup.clusters = vec![cluster("keys", &keys), cluster("authorizer", &refusing)];
+    let proxy = setup.start(envoy).await?;
+    for (name, _, status) in guards {
+        let header = format!("x-wanted: {name}");
+        proxy.get("/", &[&header]).await?.has_status(status)?;
+    }
+    proxy.get("/", &[]).await?.has_status(200)
 }

@@ -35,6 +35,7 @@ pub(crate) fn add(runner: &mut Runner, envoy: &'static Path) {
     runner.add("builders: the host of a health check", async || backends::health_host(envoy).await);
     runner.add("builders: JWT for each route", async || authentication::jwt(envoy).await);
     runner.add("builders: authorization over HTTP", async || authentication::http_service(envoy).await);
+    runner.add("builders: access filters on a route that a script selects", async || Box::pin(authentication::reselected_routes(envoy)).await);
     runner.add("builders: gRPC services whose cluster name is no authority", async || Box::pin(grpc_services::run(envoy)).await);
     runner.add("builders: streaming gRPC services whose cluster name is no authority", async || Box::pin(grpc_services::streams(envoy)).await);
     runner.add("builders: a redirect to HTTPS that spares ACME challenges", async || recipes::acme_challenges(envoy).await);

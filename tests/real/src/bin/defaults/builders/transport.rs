@@ -102,7 +102,15 @@ pub(super) async fn rules(envoy: &Path) -> Result<(), TestError> {
     let proxy = Proxy::start(envoy, &|out| {
         let by_header = |policies| behind(build::network_rbac_with_proxy_protocol("l", policies));
         let manager = reporting().with_filter("rbac", &build::rbac(office()));
+        let forwarded = build::rbac_policy([build::forwarded_range([192, 0, 2, 0].into(), 24)]);
+        let route = build::direct_response("/", 200, "")
+            .with_filter_config("rbac", &build::rbac_per_route([("office", forwarded)]));
+        let routes = build::route_configuration("r", [build::virtual_host("h", ["*"], [route])]);
+        let overridden = reporting()
+            .with_filter("rbac", &build::rbac::<&str>([]))
+            .with_inline_routes(routes);
         for (name, chain) in [
+            ("override", http_chain(overridden)),
             ("tcp", by_header(office())),
             ("balancer", by_header(only(BALANCER))),
             ("network_rbac", behind(build::network_rbac("l", office()))),
@@ -132,6 +140,8 @@ pub(super) async fn rules(envoy: &Path) -> Result<(), TestError> {
         ("no-hops", Some(INSIDE), "", Some("200")),
         ("no-hops", Some(OUTSIDE), forged.as_str(), Some("403")),
         ("private", Some(OUTSIDE), "", Some("403")),
+        ("override", Some(INSIDE), "", Some("200")),
+        ("override", Some(OUTSIDE), forged.as_str(), Some("403")),
         ("http", Some(INSIDE), "", Some("200")),
         ("http", Some(OUTSIDE), forged.as_str(), Some("403")),
     ] {
