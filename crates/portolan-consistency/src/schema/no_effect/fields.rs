@@ -85,7 +85,8 @@ messages! {
 
     manager "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager" {
         RDS "rds" 3, ROUTES "route_config" 4, FILTERS "http_filters" 5, TRUSTED_HOPS "xff_num_trusted_hops" 19, SCOPES "scoped_routes" 31,
-        OPTIONS "common_http_protocol_options" 35, STRIPS_PORT "strip_any_host_port" 42, IP_DETECTION "original_ip_detection_extensions" 46
+        OPTIONS "common_http_protocol_options" 35, STRIPS_PORT "strip_any_host_port" 42, IP_DETECTION "original_ip_detection_extensions" 46,
+        USES_REMOTE_ADDRESS "use_remote_address" 14
     }
     rds "envoy.extensions.filters.network.http_connection_manager.v3.Rds" { SOURCE "config_source" 1, NAME "route_config_name" 2 }
     http_filter "envoy.extensions.filters.network.http_connection_manager.v3.HttpFilter" {
@@ -118,8 +119,37 @@ messages! {
     }
     permission "envoy.config.rbac.v3.Permission" { ALL "and_rules" 1, ANY "or_rules" 2, EVERYTHING "any" 3, HEADER "header" 4, NOT "not_rule" 8, PATH "url_path" 10 }
     permissions "envoy.config.rbac.v3.Permission.Set" { RULES "rules" 1 }
-    principal "envoy.config.rbac.v3.Principal" { ALL "and_ids" 1, ANY "or_ids" 2, EVERYONE "any" 3, HEADER "header" 6, NOT "not_id" 8, PATH "url_path" 9 }
+    principal "envoy.config.rbac.v3.Principal" {
+        ALL "and_ids" 1, ANY "or_ids" 2, EVERYONE "any" 3, HEADER "header" 6, NOT "not_id" 8, PATH "url_path" 9,
+        DIRECT_IP "direct_remote_ip" 10, REMOTE_IP "remote_ip" 11
+    }
     principals "envoy.config.rbac.v3.Principal.Set" { IDS "ids" 1 }
+
+    authz_filter "envoy.extensions.filters.http.ext_authz.v3.ExtAuthz" {
+        HTTP "http_service" 3, RESELECTS "clear_route_cache" 6, RESELECTS_FOR "clear_route_cache_headers" 34
+    }
+    authz_service "envoy.extensions.filters.http.ext_authz.v3.HttpService" { RESPONSE "authorization_response" 8 }
+    authz_response "envoy.extensions.filters.http.ext_authz.v3.AuthorizationResponse" { TO_BACKEND "allowed_upstream_headers" 1 }
+    text_tests "envoy.type.matcher.v3.ListStringMatcher" { PATTERNS "patterns" 1 }
+    jwt_provider "envoy.extensions.filters.http.jwt_authn.v3.JwtProvider" {
+        PAYLOAD_HEADER "forward_payload_header" 8, CLAIMS "claim_to_headers" 15, RESELECTS "clear_route_cache" 17
+    }
+    jwt_claim "envoy.extensions.filters.http.jwt_authn.v3.JwtClaimToHeader" { HEADER "header_name" 1 }
+    key_filter "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuth" { FORWARDING "forwarding" 3 }
+    key_forwarding "envoy.extensions.filters.http.api_key_auth.v3.Forwarding" { HEADER "header" 1 }
+    password_filter "envoy.extensions.filters.http.basic_auth.v3.BasicAuth" { USER_HEADER "forward_username_header" 2 }
+    processor "envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor" {
+        KEEPS_ROUTE "disable_clear_route_cache" 11, ROUTE_ACTION "route_cache_action" 18
+    }
+    json_metadata "envoy.extensions.filters.http.json_to_metadata.v3.JsonToMetadata" { RULES "request_rules" 1 }
+    transcoder "envoy.extensions.filters.http.grpc_json_transcoder.v3.GrpcJsonTranscoder" { KEEPS_ROUTE "match_incoming_request_route" 5 }
+    grpc_bridge "envoy.extensions.filters.http.grpc_http1_bridge.v3.Config" { UPGRADES "upgrade_protobuf_to_grpc" 1 }
+    mcp_filter "envoy.extensions.filters.http.mcp.v3.Mcp" { RESELECTS "clear_route_cache" 2 }
+    mcp_bridge "envoy.extensions.filters.http.mcp_json_rest_bridge.v3.McpJsonRestBridge" { KEEPS_ROUTE "disable_clear_route_cache" 7 }
+    state_filter "envoy.extensions.filters.http.set_filter_state.v3.Config" { RESELECTS "clear_route_cache" 2 }
+    transform "envoy.extensions.filters.http.transform.v3.TransformConfig" { RESELECTS "clear_route_cache" 4 }
+    metadata_test "envoy.type.matcher.v3.MetadataMatcher" { VALUE "value" 3, INVERT "invert" 4 }
+    value_test "envoy.type.matcher.v3.ValueMatcher" { NULL "null_match" 1, PRESENT "present_match" 5, ANY "or_match" 7 }
 
     routes "envoy.config.route.v3.RouteConfiguration" {
         NAME "name" 1, HOSTS "virtual_hosts" 2, VHDS "vhds" 9, IGNORES_PORT "ignore_port_in_host_matching" 14,
@@ -135,7 +165,8 @@ messages! {
     }
     route_match "envoy.config.route.v3.RouteMatch" {
         PREFIX "prefix" 1, PATH "path" 2, HEADERS "headers" 6, PARAMETERS "query_parameters" 7, REGEX "safe_regex" 10,
-        CONNECT "connect_matcher" 12, SEGMENTS "path_separated_prefix" 14, TEMPLATE "path_match_policy" 15
+        CONNECT "connect_matcher" 12, SEGMENTS "path_separated_prefix" 14, TEMPLATE "path_match_policy" 15,
+        CASE_SENSITIVE "case_sensitive" 4, METADATA "dynamic_metadata" 13
     }
     header_test "envoy.config.route.v3.HeaderMatcher" {
         NAME "name" 1, EXACT "exact_match" 4, RANGE "range_match" 6, PRESENT "present_match" 7, INVERT "invert_match" 8,

@@ -7,11 +7,14 @@ use portolan_resources::reflect::HTTP_FILTERS;
 
 use super::access::ACCESS_FILTERS;
 use super::fields::{discovery, entry, http_filter, jwt};
+use super::reselection::{identity_headers, may_reselect};
 use crate::schema::messages::message_named;
 use crate::schema::structure::Body;
 
 /// The package of `ExtensionWithMatcher`, which wraps a filter.
 const WITH_MATCHER: &str = "matching";
+
+const ROUTER: &str = "router";
 
 /// The packages of the filters that run other filters.
 const DELEGATING: [&str; 3] = [WITH_MATCHER, "composite", "filter_chain"];
@@ -36,6 +39,12 @@ pub(super) struct Filter {
     pub(super) requirements: Option<Arc<BTreeSet<String>>>,
     /// Whether it runs only for the routes that turn it on.
     pub(super) is_disabled: bool,
+    /// The name of the last filter up to this one that can select the route again.
+    last_reselecting: Option<Arc<str>>,
+    /// The name of the last earlier filter that can select the route again.
+    pub(super) runs_after: Option<Arc<str>>,
+    /// The headers with the client's identity that it sets after the last selection of a route.
+    pub(super) late_headers: Vec<String>,
 }
 
 impl Filters {
@@ -51,26 +60,53 @@ impl Filters {
             let keys = entries.map(|pair| pair.text(entry::KEY).to_owned());
             requirements = Some(Arc::new(keys.collect()));
         }
-        self.known.push(Filter {
-            name: name.to_owned(),
-            package: config.and_then(|(message, _)| package_of(message)),
-            requirements,
-            is_disabled: false,
-        });
+        let package = config.and_then(|(message, _)| package_of(message));
+        self.push(name, package, config).requirements = requirements;
     }
 
     /// Adds a filter from ECDS, once for each type that its `ExtensionConfigSource` allows.
     pub(super) fn add_discovered(&mut self, name: &str, source: Body<'_>) {
         for url in source.all(discovery::TYPE_URLS) {
-            let filter = Filter {
-                name: name.to_owned(),
-                package: url.as_text().rsplit('/').next().and_then(package_of),
-                requirements: None,
-                is_disabled: false,
-            };
-            self.is_open |= filter.delegates();
-            self.known.push(filter);
+            let package = url.as_text().rsplit('/').next().and_then(package_of);
+            let delegates = self.push(name, package, None).delegates();
+            self.is_open |= delegates;
         }
+    }
+
+    /// Adds a filter that runs after the present ones.
+    fn push(
+        &mut self,
+        name: &str,
+        package: Option<&'static str>,
+        config: Option<(&str, Body<'_>)>,
+    ) -> &mut Filter {
+        // The filters of an upgrade follow the router, but form a chain of their own.
+        let is_in_chain = |filter: &&mut Filter| filter.package != Some(ROUTER);
+        let mut earlier = self
+            .known
+            .iter_mut()
+            .rev()
+            .take_while(is_in_chain)
+            .peekable();
+        let runs_after = earlier
+            .peek()
+            .and_then(|last| last.last_reselecting.clone());
+        let mut filter = Filter {
+            name: name.to_owned(),
+            package,
+            requirements: None,
+            is_disabled: false,
+            last_reselecting: runs_after.clone(),
+            runs_after,
+            late_headers: Vec::new(),
+        };
+        if may_reselect(package, config) {
+            filter.last_reselecting = Some(name.into());
+            earlier.for_each(|earlier| earlier.late_headers.clear());
+        } else {
+            filter.late_headers = config.map(identity_headers).unwrap_or_default();
+        }
+        self.known.push_mut(filter)
     }
 
     /// Adds the filter in an `HttpFilter` message.
@@ -88,14 +124,21 @@ impl Filters {
 
     /// Whether the filter of this name refuses clients, but only on the routes that turn it on.
     pub(super) fn has_disabled_access_filter(&self, name: &str) -> bool {
-        let is_for_access = |filter: &Filter| {
-            filter
-                .package
-                .is_some_and(|own| ACCESS_FILTERS.contains(&own))
-        };
-        self.known
-            .iter()
-            .any(|filter| filter.name == name && filter.is_disabled && is_for_access(filter))
+        self.access_filters(name).any(|filter| filter.is_disabled)
+    }
+
+    /// The filters of this name that refuse clients.
+    pub(super) fn access_filters(&self, name: &str) -> impl Iterator<Item = &Filter> {
+        self.known.iter().filter(move |filter| {
+            let package = filter.package;
+            filter.name == name && package.is_some_and(|own| ACCESS_FILTERS.contains(&own))
+        })
+    }
+
+    /// Whether a filter can apply the RBAC rules of a route.
+    pub(super) fn may_have_rbac(&self) -> bool {
+        let is_rbac = |filter: &Filter| filter.package == Some("rbac") || filter.delegates();
+        self.known.iter().any(is_rbac)
     }
 
     /// Whether a filter can set any path, host or header. That of a third party can.

@@ -1,5 +1,6 @@
 //! The changes that the listeners of a route configuration make to a request before Envoy chooses its route.
 
+use super::address_ranges::RemoteAddress;
 use super::filters::Filters;
 
 /// The properties of a connection manager on which the verdicts for its routes depend.
@@ -9,6 +10,8 @@ pub(super) struct Pipeline {
     /// Whether the manager belongs to a gRPC client or server.
     pub(super) is_grpc: bool,
     pub(super) strips_port: bool,
+    /// `None` for gRPC, which has only one address, and if the manager is unknown.
+    pub(super) remote_address: Option<RemoteAddress>,
 }
 
 /// The sum of the pipelines. The default stands for routes that no listener uses.

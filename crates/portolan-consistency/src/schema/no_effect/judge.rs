@@ -1,18 +1,21 @@
 //! The rules that compare a setting with its partners. Each is silent if a partner is unknown.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portolan_core::internal::text::cut_chars;
-use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, VIRTUAL_HOST};
+use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, Snapshot};
 
+use super::address_ranges::RemoteAddress;
 use super::domains::HostMatching;
 use super::fault::{Fault, MAX_NAME, closest, similar};
 use super::fields::routes;
 use super::filters::{Filter, Filters};
 use super::intake::Intake;
 use super::partners::Partner;
-use super::summary::{Condition, Override, Part, RouteSource, Setting, host_matching};
+use super::reselection::{Switch, omitted_access_filter, route_on_identity_header, still_skipped};
+use super::summary::{Condition, Override, Part, RouteSource, Setting, host_matching, switches};
 use super::targets::Targets;
 use super::{NoEffectSearch, clusters, members, served};
 use crate::Checks;
@@ -35,6 +38,10 @@ struct Surroundings<'a> {
     filters: &'a Filters,
     intake: Intake,
     matching: HostMatching,
+    /// Those of the managers that apply the setting, if it is an RBAC rule.
+    remote_addresses: &'a [RemoteAddress],
+    /// The overrides of the route configuration, by the name of their filter.
+    switches: &'a BTreeMap<String, Switch>,
 }
 
 impl<'a> Judge<'a> {
@@ -42,6 +49,9 @@ impl<'a> Judge<'a> {
     pub(super) fn faults(&mut self, parts: &[Part]) -> Vec<(String, Fault)> {
         let (shared_filters, shared_intake) = self.listeners(parts);
         let matching = self.host_matching(parts);
+        let shared_addresses = self.remote_addresses(parts);
+        let shared_addresses = shared_addresses.as_slice();
+        let switches = self.switches(parts);
         let mut faults = Vec::new();
         for part in parts {
             for setting in &part.summary.settings {
@@ -52,6 +62,9 @@ impl<'a> Judge<'a> {
                     filters: own.map_or(&shared_filters, |own| &own.filters),
                     intake: own.map_or(shared_intake, |own| Intake::of([own])),
                     matching,
+                    remote_addresses: own
+                        .map_or(shared_addresses, |own| own.remote_address.as_slice()),
+                    switches: &switches,
                 };
                 let Some(fault) = self.fault(&setting.condition, around) else {
                     continue;
@@ -114,11 +127,63 @@ impl<'a> Judge<'a> {
         matching
     }
 
+    /// Those of the known listeners that apply the resource's address ranges. A range must fit each of them.
+    fn remote_addresses(&mut self, parts: &[Part]) -> Vec<RemoteAddress> {
+        let mut settings = parts.iter().flat_map(|part| &part.summary.settings);
+        if !settings.any(|setting| matches!(setting.condition, Condition::AddressRange(_))) {
+            return Vec::new();
+        }
+        let is_filter = *self.resource.type_url() == EXTENSION_CONFIG;
+        let sources = if is_filter {
+            let names = self.resource.aliases().iter().chain([self.resource.name()]);
+            names.cloned().map(RouteSource::Filter).collect()
+        } else if [LISTENER, CLUSTER].contains(self.resource.type_url()) {
+            Vec::new()
+        } else {
+            sources_of(self.resource)
+        };
+        let mut addresses = Vec::new();
+        for source in sources {
+            for pipeline in self.search.managers.pipelines_for(&source) {
+                if is_filter || pipeline.filters.may_have_rbac() {
+                    addresses.extend(pipeline.remote_address);
+                }
+            }
+            self.partners.push(Partner::ManagersOf(source));
+        }
+        addresses.sort();
+        addresses.dedup();
+        addresses
+    }
+
+    /// Those of the resource itself, or those of the route configuration of a host from VHDS.
+    fn switches(&mut self, parts: &[Part]) -> BTreeMap<String, Switch> {
+        let mut found = BTreeMap::from_iter(switches(parts).cloned());
+        let mut settings = parts.iter().flat_map(|part| &part.summary.settings);
+        let is_override =
+            |setting: &Setting| matches!(setting.condition, Condition::NamedFilter(_));
+        if *self.resource.type_url() != VIRTUAL_HOST || !settings.any(is_override) {
+            return found;
+        }
+        for source in sources_of(self.resource) {
+            let RouteSource::Named(name) = source else {
+                continue;
+            };
+            if let Some(routes) = self.search.resources.get(&(ROUTE, name.clone())) {
+                found.extend(switches(&routes.parts).cloned());
+            }
+            self.partners.push(Partner::SwitchesOf(name));
+        }
+        found
+    }
+
     fn fault(&mut self, condition: &Condition, around: Surroundings<'_>) -> Option<Fault> {
         let Surroundings {
             filters,
             intake,
             matching,
+            remote_addresses,
+            switches,
         } = around;
         match condition {
             Condition::Never(fault) => Some(fault.clone()),
@@ -129,7 +194,17 @@ impl<'a> Judge<'a> {
             Condition::NeverInEnvoy(_) | Condition::RewritingFilter(_) => None,
             Condition::Domain(domain) => domain.fault(domain.matching.unwrap_or(matching), intake),
             Condition::NamedFilter(entry) if filters.may_have_name(&entry.key) => {
-                self.override_of_other_filter(entry, filters)
+                let fault = self.override_of_other_filter(entry, filters);
+                fault.or_else(|| access_filter_left_off(entry, filters, switches))
+            }
+            Condition::AddressRange(range) => {
+                let mut addresses = remote_addresses.iter();
+                addresses.find_map(|address| range.fault(*address))
+            }
+            Condition::MatchedHeader(name) => {
+                let mut known = filters.known.iter().filter(|_| !filters.is_open);
+                let filter = known.find(|filter| filter.late_headers.contains(name))?;
+                Some(route_on_identity_header(name, &filter.name))
             }
             Condition::NamedFilter(entry) => self.override_without_filter(entry, filters),
             // The comment of `VirtualHost.cors` and the page of the rate limit filter name the readers of these two fields.
@@ -321,6 +396,33 @@ fn sources_of(resource: &Resource) -> Vec<RouteSource> {
         }
     }
     sources
+}
+
+/// For an override that enables an access filter, but not for each request.
+fn access_filter_left_off(
+    entry: &Override,
+    filters: &Filters,
+    switches: &BTreeMap<String, Switch>,
+) -> Option<Fault> {
+    let only_turns_on = entry.package.is_none();
+    if !entry.restricts && !only_turns_on {
+        return None;
+    }
+    let inherited = entry
+        .inherited
+        .or_else(|| switches.get(&entry.key).copied());
+    filters.access_filters(&entry.key).find_map(|filter| {
+        let is_omitted = match inherited {
+            Some(Switch::Skipped) if only_turns_on => return Some(still_skipped()),
+            Some(switch) => switch == Switch::Omitted,
+            None => filter.is_disabled,
+        };
+        let reselecting = filter.runs_after.as_ref().filter(|_| is_omitted)?;
+        Some(omitted_access_filter(
+            reselecting,
+            entry.always_starts_elsewhere,
+        ))
+    })
 }
 
 /// Whether no filter has one of these packages. The filter of a third party can read any field of a route.

@@ -15,6 +15,7 @@
 //! `grpc/` has the rules for proxyless gRPC. They start at its listeners, and have summaries and indexes of their own.
 
 mod access;
+mod address_ranges;
 mod alone;
 mod alternatives;
 mod clusters;
@@ -30,6 +31,7 @@ mod matches;
 mod members;
 mod partners;
 mod read;
+mod reselection;
 mod route_settings;
 mod summary;
 mod superseded;
@@ -48,7 +50,7 @@ use self::grpc::Grpc;
 use self::judge::Judge;
 use self::partners::{Dependents, HashedClusters, Managers, Partner};
 pub(crate) use self::summary::Summaries;
-use self::summary::{Part, hashed_clusters, host_matching};
+use self::summary::{Part, hashed_clusters, host_matching, switches};
 use crate::change::EntryChange;
 use crate::finding::FindingKey;
 use crate::report::Store;
@@ -148,6 +150,9 @@ impl NoEffectSearch {
         }
         if host_matching(&parts) != host_matching(&stored.parts) {
             changed_partners.insert(Partner::HostMatchingOf(change.name.clone()));
+        }
+        if !switches(&parts).eq(switches(&stored.parts)) {
+            changed_partners.insert(Partner::SwitchesOf(change.name.clone()));
         }
         stored.parts = parts;
         for partner in changed_partners {

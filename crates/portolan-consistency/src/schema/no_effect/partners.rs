@@ -15,6 +15,8 @@ pub(super) enum Partner {
     ManagersOf(RouteSource),
     /// The fields of a route configuration for the domains of its hosts from VHDS.
     HostMatchingOf(Name),
+    /// The overrides of a route configuration, which its hosts from VHDS inherit.
+    SwitchesOf(Name),
     /// The routes that give a hash to a cluster.
     HashesFor(Name),
 }
@@ -35,28 +37,36 @@ impl Managers {
             .map(|(pipeline, _)| pipeline)
     }
 
-    /// Returns the partner that has changed, unless another manager has the same routes and pipeline.
-    pub(super) fn add(&mut self, manager: &Manager) -> Option<Partner> {
-        let source = manager.routes.as_ref()?;
+    /// Returns the partners that have changed. Those that another manager with the same pipeline uses have not.
+    pub(super) fn add(&mut self, manager: &Manager) -> Vec<Partner> {
+        let sources = manager.sources();
+        Vec::from_iter(sources.filter_map(|source| self.add_to(source, &manager.pipeline)))
+    }
+
+    /// The result is as for [`add`](Self::add).
+    pub(super) fn remove(&mut self, manager: &Manager) -> Vec<Partner> {
+        let sources = manager.sources();
+        Vec::from_iter(sources.filter_map(|source| self.remove_from(source, &manager.pipeline)))
+    }
+
+    fn add_to(&mut self, source: RouteSource, added: &Pipeline) -> Option<Partner> {
         let sorted = self.0.entry(source.clone()).or_default();
-        match sorted.binary_search_by(|(pipeline, _)| pipeline.cmp(&manager.pipeline)) {
+        match sorted.binary_search_by(|(pipeline, _)| pipeline.cmp(added)) {
             Ok(at) => {
                 sorted[at].1 += 1;
                 None
             }
             Err(at) => {
-                sorted.insert(at, (manager.pipeline.clone(), 1));
-                Some(Partner::ManagersOf(source.clone()))
+                sorted.insert(at, (added.clone(), 1));
+                Some(Partner::ManagersOf(source))
             }
         }
     }
 
-    /// The result is as for [`add`](Self::add).
-    pub(super) fn remove(&mut self, manager: &Manager) -> Option<Partner> {
-        let source = manager.routes.as_ref()?;
-        let sorted = self.0.get_mut(source)?;
+    fn remove_from(&mut self, source: RouteSource, removed: &Pipeline) -> Option<Partner> {
+        let sorted = self.0.get_mut(&source)?;
         let at = sorted
-            .binary_search_by(|(pipeline, _)| pipeline.cmp(&manager.pipeline))
+            .binary_search_by(|(pipeline, _)| pipeline.cmp(removed))
             .ok()?;
         sorted[at].1 -= 1;
         if sorted[at].1 > 0 {
@@ -64,9 +74,9 @@ impl Managers {
         }
         sorted.remove(at);
         if sorted.is_empty() {
-            self.0.remove(source);
+            self.0.remove(&source);
         }
-        Some(Partner::ManagersOf(source.clone()))
+        Some(Partner::ManagersOf(source))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Walks through an encoded resource, and writes its summary. Malformed bytes end a message, because the validator reports them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portolan_core::Name;
@@ -7,19 +8,21 @@ use portolan_core::internal::text::cut_chars;
 use portolan_resources::reflect::convert_typed_structs;
 
 use super::access::{self, Effect};
+use super::address_ranges::{Range, RemoteAddress, reads_proxy_protocol};
 use super::alternatives::Alternatives;
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
 use super::fields::{
     action, aggregate, api_listener, assignment, common_tls, composite, discovered_delegate,
     discovery, entry, envoy_grpc, extension, host, http_filter, jwt, jwt_override, jwt_rule,
-    listener, manager, network_filter, permission, principal, rbac_override, rbac_rules, rds,
-    route, route_match, routes, server_tls, split, tcp_proxy, weighted, wrapper,
+    listener, manager, network_filter, network_rbac, permission, principal, rbac_override,
+    rbac_rules, rds, route, route_match, routes, server_tls, split, tcp_proxy, weighted, wrapper,
 };
 use super::filters::{Filters, package_of};
 use super::intake::Pipeline;
 use super::matches::{Exception, Owner, Unmet, unmet, unmet_in_rbac};
 use super::members::members_of;
+use super::reselection::{FirstRoutes, Switch, matched_headers, needs_reselection};
 use super::summary::{Condition, Manager, Override, RouteSource, Setting, Summary};
 use super::targets::Targets;
 use super::{alone, route_settings};
@@ -71,6 +74,21 @@ struct Reader<'a> {
     alternatives: Option<Alternatives<'a>>,
     /// Whether the last JWT filter requires a token for the paths that its other rules miss.
     has_default_token: bool,
+    /// Whether the resource is a listener that reads the PROXY protocol.
+    has_proxy_protocol: bool,
+    /// Whether the current message is a part of an address range.
+    is_in_range: bool,
+    /// The overrides of the messages around the current one, from the outermost to the innermost.
+    switches: Vec<(&'a str, Switch)>,
+    last_host: LastHost<'a>,
+}
+
+#[derive(Default)]
+struct LastHost<'a> {
+    body: Option<Body<'a>>,
+    /// Read on demand, because few hosts need them.
+    first_routes: Option<FirstRoutes<'a>>,
+    matched_headers: BTreeSet<&'a str>,
 }
 
 impl<'a> Reader<'a> {
@@ -81,9 +99,12 @@ impl<'a> Reader<'a> {
         let outer_manager = self.manager;
         let outer_host = self.host;
         let outer_effect = self.effect;
+        let was_in_range = self.is_in_range;
+        let outer_switches = self.switches.len();
         self.note_filters(plan.name, body, location);
         self.note_settings(plan.name, body, location);
         self.note_matches(plan.name, body, location);
+        self.note_access_rules(plan.name, body, location);
         // A gRPC server treats its chains and its TLS in another way than Envoy.
         let has_other_rules =
             self.is_grpc_server && matches!(plan.name, listener::TYPE | server_tls::TYPE);
@@ -103,32 +124,42 @@ impl<'a> Reader<'a> {
         self.manager = outer_manager;
         self.host = outer_host;
         self.effect = outer_effect;
+        self.is_in_range = was_in_range;
+        self.switches.truncate(outer_switches);
     }
 
     fn note_filters(&mut self, message: &str, body: Body<'_>, location: &Location<'_>) {
         let (parent, _) = location.field;
         match message {
-            listener::TYPE => self.is_grpc_server = is_server_name(body.text(listener::NAME)),
+            listener::TYPE => {
+                self.is_grpc_server = is_server_name(body.text(listener::NAME));
+                self.has_proxy_protocol = reads_proxy_protocol(body);
+            }
             manager::TYPE => {
                 // A proxyless client has its own rules for the settings of routes.
                 let is_proxyless = parent == api_listener::TYPE;
+                let is_grpc = is_proxyless || self.is_grpc_server;
+                let remote_address = RemoteAddress::in_manager(body, self.has_proxy_protocol);
                 self.manager = Some(self.summary.managers.len());
                 self.summary.managers.push(Manager {
                     routes: route_source(body),
+                    discovered: Vec::new(),
                     pipeline: Pipeline {
                         filters: if is_proxyless {
                             Filters::UNKNOWN
                         } else {
                             Filters::default()
                         },
-                        is_grpc: is_proxyless || self.is_grpc_server,
+                        is_grpc,
                         strips_port: body.number(manager::STRIPS_PORT) != 0,
+                        remote_address: (!is_grpc).then_some(remote_address),
                     },
                 });
             }
             network_filter::TYPE if may_discover_manager(body) => {
                 self.summary.managers.push(Manager {
                     routes: Some(RouteSource::Any),
+                    discovered: Vec::new(),
                     pipeline: Pipeline {
                         filters: Filters::UNKNOWN,
                         ..Pipeline::default()
@@ -149,6 +180,79 @@ impl<'a> Reader<'a> {
             }
             _ => {}
         }
+    }
+
+    fn note_access_rules(&mut self, message: &str, body: Body<'a>, location: &Location<'_>) {
+        match message {
+            network_filter::TYPE if body.has(network_filter::DISCOVERY) => {
+                let remote_address = RemoteAddress::in_network_filter(self.has_proxy_protocol);
+                self.summary.managers.push(Manager {
+                    routes: None,
+                    discovered: vec![body.text(network_filter::NAME).into()],
+                    pipeline: Pipeline {
+                        remote_address: Some(remote_address),
+                        ..Pipeline::default()
+                    },
+                });
+            }
+            http_filter::TYPE if body.has(http_filter::DISCOVERY) => {
+                self.note_discovered(body.text(http_filter::NAME));
+            }
+            discovered_delegate::TYPE => self.note_discovered(body.text(discovered_delegate::NAME)),
+            host::TYPE => {
+                self.last_host = LastHost {
+                    body: Some(body),
+                    ..LastHost::default()
+                };
+            }
+            route::TYPE => {
+                for (at, name) in matched_headers(body) {
+                    if self.last_host.matched_headers.insert(name) {
+                        let condition = Condition::MatchedHeader(name.to_ascii_lowercase());
+                        self.add(location, &format!("match.headers[{at}].name"), condition);
+                    }
+                }
+            }
+            principal::TYPE if !self.is_in_range => self.address_range(body, location),
+            _ => {}
+        }
+    }
+
+    fn note_discovered(&mut self, name: &str) {
+        if let Some(at) = self.manager {
+            self.summary.managers[at].discovered.push(name.into());
+        }
+    }
+
+    fn address_range(&mut self, rule: Body<'_>, location: &Location<'_>) {
+        let is_inline = self.manager.is_some() && !location.is_inside(rbac_override::TYPE);
+        let Some(range) = Range::of(rule, self.effect, is_inline) else {
+            return;
+        };
+        self.is_in_range = true;
+        let condition = if self.has_proxy_protocol && location.is_inside(network_rbac::TYPE) {
+            range.fault(RemoteAddress::Forwarded).map(Condition::Never)
+        } else {
+            Some(Condition::AddressRange(range))
+        };
+        if let Some(condition) = condition {
+            self.add_at(location.path(), condition);
+        }
+    }
+
+    /// Whether each request of a route is first given another route, which inherits the setting for the filter `key`.
+    fn always_starts_elsewhere(&mut self, message: &str, rule: Body<'_>, key: &str) -> bool {
+        let last = &mut self.last_host;
+        let Some(host) = last.body else {
+            return false;
+        };
+        if message != route::TYPE || !needs_reselection(rule) {
+            return false;
+        }
+        let first_routes = last
+            .first_routes
+            .get_or_insert_with(|| FirstRoutes::of(host));
+        first_routes.inherit(key)
     }
 
     fn filters(&mut self) -> &mut Filters {
@@ -297,7 +401,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn overrides(&mut self, message: &str, body: Body<'_>, map: Field, location: &Location<'_>) {
+    fn overrides(&mut self, message: &str, body: Body<'a>, map: Field, location: &Location<'_>) {
         if !body.has(map) {
             return;
         }
@@ -321,17 +425,31 @@ impl<'a> Reader<'a> {
             let is_optional = options.number(wrapper::IS_OPTIONAL) != 0;
             let package = config.and_then(|(name, _)| package_of(name));
             let turns_on = config.is_none() && options.has(wrapper::CONFIG) && !is_disabled;
+            let only_disables = is_disabled || config.is_some_and(only_disables);
+            let switch = match (is_disabled, only_disables) {
+                (true, _) => Switch::Omitted,
+                (false, true) => Switch::Skipped,
+                (false, false) => Switch::On,
+            };
+            let mut outer = self.switches.iter().rev();
+            let inherited = outer.find(|(own, _)| *own == key).map(|(_, outer)| *outer);
+            self.switches.push((key, switch));
+            if may_be_segment {
+                self.summary.switches.push((key.to_owned(), switch));
+            }
             // The filter of a third party can look up any key.
             if package.is_some() || turns_on {
                 let condition = Condition::NamedFilter(Override {
                     key: key.to_owned(),
                     package,
-                    only_disables: is_disabled || config.is_some_and(only_disables),
+                    only_disables,
                     restricts: !is_disabled
                         && !only_redirects
                         && config.is_some_and(access::override_restricts),
                     is_disabled,
                     is_optional,
+                    inherited,
+                    always_starts_elsewhere: self.always_starts_elsewhere(message, body, key),
                     targets: targets.clone(),
                 });
                 self.add(location, &path, condition);
@@ -367,8 +485,12 @@ impl<'a> Reader<'a> {
         if !path.is_empty() {
             path.push('.');
         }
+        self.add_at(path + field, condition);
+    }
+
+    fn add_at(&mut self, path: String, condition: Condition) {
         self.summary.settings.push(Setting {
-            path: path + field,
+            path,
             host: self.host.to_owned(),
             manager: self.manager,
             condition,

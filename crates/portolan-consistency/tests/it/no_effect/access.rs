@@ -14,12 +14,12 @@ const OFFICE: &str = r#"policies { key: "p" value { permissions { any: true } pr
 const EVERYONE: &str =
     r#"policies { key: "p" value { permissions { any: true } principals { any: true } } }"#;
 
-const ERROR: Option<Severity> = Some(Severity::Error);
-const ADVISORY: Option<Severity> = Some(Severity::Warning);
+pub(super) const ERROR: Option<Severity> = Some(Severity::Error);
+pub(super) const ADVISORY: Option<Severity> = Some(Severity::Warning);
 
 /// The severity of the only setting without effect, under the default checks.
 #[track_caller]
-fn severity<const N: usize>(resources: [Resource; N]) -> Option<Severity> {
+pub(super) fn severity<const N: usize>(resources: [Resource; N]) -> Option<Severity> {
     let report = Checks::default().check(&snapshot(resources));
     let mut errors = Vec::from_iter(report.findings());
     errors.retain(|finding| finding.kind() == FindingKind::NoEffect);

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use portolan_consistency::{Checker, Checks, FindingKind, Policy};
-use portolan_core::well_known::{CLUSTER, ROUTE, VIRTUAL_HOST};
+use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Resource, Snapshot};
 use portolan_resources::{TypedResource as _, build};
 use proptest::prelude::*;
@@ -11,6 +11,7 @@ use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
 
 use super::parts::*;
+use super::reselection::{BODY, REQUIRED};
 use crate::world::{eds_cluster, resource};
 
 /// The versions of each resource.
@@ -23,9 +24,18 @@ static VERSIONS: LazyLock<Vec<Vec<Resource>>> = LazyLock::new(|| {
         )))
     };
     let large = |hosts| resource(&ROUTE, "r", &(plain_hosts(hosts) + &host("*", &needs_cors)));
+    let discovered = r#"http_filters { name: "ban" config_discovery { type_urls: "envoy.extensions.filters.http.rbac.v3.RBAC" } }"#;
+    let pair = "and_ids { ids { direct_remote_ip {} } ids { remote_ip {} } }";
+    let rules =
+        format!(r#"action: DENY policies {{ key: "p" value {{ principals {{ {pair} }} }} }}"#);
+    let ban =
+        format!("typed_config {{ [@ext.filters.http.rbac.v3.RBAC] {{ rules {{ {rules} }} }} }}");
     vec![
+        vec![resource(&EXTENSION_CONFIG, "ban", &ban)],
         vec![
             listener(""),
+            listener(discovered),
+            listener(&(filter("body", BODY) + &filter("authz", AUTHZ))),
             listener(&cors),
             listener(&filter("authz", AUTHZ)),
             listener(&jwt("")),
@@ -52,10 +62,12 @@ static VERSIONS: LazyLock<Vec<Vec<Resource>>> = LazyLock::new(|| {
             large(40),
             large(41),
             resource(&ROUTE, "r", "ignore_port_in_host_matching: true"),
+            resource(&ROUTE, "r", &entry("authz", &wrapped("disabled: true"))),
         ],
         vec![
             resource(&VIRTUAL_HOST, "r/shop", &needs_cors),
             resource(&VIRTUAL_HOST, "r/shop", ""),
+            resource(&VIRTUAL_HOST, "r/shop", &entry("authz", REQUIRED)),
             resource(&VIRTUAL_HOST, "r/shop", r#"domains: "shop:80""#),
         ],
         vec![

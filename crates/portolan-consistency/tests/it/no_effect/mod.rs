@@ -1,12 +1,14 @@
 //! Settings that clients ACK, and that do not work.
 
 mod access;
+mod address_ranges;
 mod changes;
 mod grpc;
 mod health_checks;
 mod members;
 mod overrides;
 mod parts;
+mod reselection;
 mod rules;
 mod unmatched;
 
