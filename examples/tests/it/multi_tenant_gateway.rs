@@ -50,6 +50,7 @@ fn a_mistake_appears_only_in_the_status_of_its_tenant() {
     let gateway = Gateway::start(&state);
     assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
     let blog = SHOP.replace("shop.example", "blog.example");
+    let blog = blog.replace(":9001", ":9002");
     for (valid, invalid, error) in [
         (
             "blog.example",
@@ -81,6 +82,26 @@ fn a_mistake_appears_only_in_the_status_of_its_tenant() {
         assert!(blog["text"].as_str().unwrap().contains(error), "{blog}");
         assert_eq!(shop["text"], "ACKed by 0 of 0 nodes");
     }
+}
+
+#[test]
+fn a_tenant_cannot_list_the_endpoint_of_a_neighbour() {
+    let state = TempDir::new().unwrap();
+    let gateway = Gateway::start(&state);
+    let put_blog = |endpoint: &str| {
+        let blog = SHOP.replace("shop.example", "blog.example");
+        let blog = blog.replace("127.0.0.1:9001", endpoint);
+        gateway.call("PUT", "blog", &blog).0
+    };
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    assert_eq!(put_blog("127.0.0.1:9001"), 409);
+    assert_eq!(put_blog("[::ffff:127.0.0.1]:9001"), 409);
+    assert_eq!(put_blog("0.0.0.0:9001"), 400);
+    assert_eq!(gateway.host("blog"), Value::Null);
+
+    assert_eq!(gateway.call("PUT", "shop", SHOP).0, 202);
+    assert_eq!(gateway.call("DELETE", "shop", "").0, 202);
+    assert_eq!(put_blog("127.0.0.1:9001"), 202);
 }
 
 #[test]

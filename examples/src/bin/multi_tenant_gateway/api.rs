@@ -101,7 +101,7 @@ impl Api {
     }
 }
 
-/// Accepts each document that has the right form. Mistakes in its objects appear in their status.
+/// Accepts each document that has the right form, and lists no endpoint of another tenant. Mistakes in its objects appear in their status.
 async fn put(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
@@ -109,8 +109,16 @@ async fn put(
 ) -> Reply<StatusCode> {
     let tenant: Tenant = serde_json::from_str(&body).map_err(invalid)?;
     check_name(&name)?;
-    let locked = api.database.lock(&name).await.map_err(failed)?;
-    locked.replace(Some(&tenant)).map_err(failed)?;
+    // A connection to 0.0.0.0 or `::` reaches the loopback address, so it would be a second name for a neighbour's endpoint.
+    let mut endpoints = tenant.endpoints().into_iter();
+    if let Some(endpoint) = endpoints.find(|endpoint| endpoint.ip().is_unspecified()) {
+        return Err(invalid(format!("the endpoint {endpoint} names no host")));
+    }
+    let taken = api.database.replace_unless_taken(&name, &tenant).await;
+    if let Some(endpoint) = taken.map_err(failed)? {
+        let reason = format!("the endpoint {endpoint} belongs to another tenant");
+        return Err((StatusCode::CONFLICT, reason));
+    }
     api.read_soon();
     Ok(StatusCode::ACCEPTED)
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use portolan::prelude::*;
@@ -83,13 +84,46 @@ impl Database {
 
     pub(crate) async fn lock(&self, tenant: &str) -> io::Result<LockedTenant> {
         let stem = self.directory.join(tenant);
-        let lock = block_in_place(|| File::create(stem.with_extension("lock")))?;
-        loop {
-            match lock.try_lock() {
-                Ok(()) => return Ok(LockedTenant { stem, _lock: lock }),
-                Err(TryLockError::WouldBlock) => sleep(LOCK_PAUSE).await,
-                Err(TryLockError::Error(error)) => return Err(error),
+        let lock = lock_file(&stem.with_extension("lock")).await?;
+        Ok(LockedTenant { stem, _lock: lock })
+    }
+
+    /// Replaces the document of the tenant `name`, unless it adds an endpoint that another tenant lists. Requests to that endpoint would
+    /// pass none of its owner's rules. Returns the endpoint in that case.
+    ///
+    /// In your database, this is a table of endpoints and their tenants, with a unique index.
+    pub(crate) async fn replace_unless_taken(
+        &self,
+        name: &str,
+        tenant: &Tenant,
+    ) -> Result<Option<SocketAddr>, BoxError> {
+        let locked = self.lock(name).await?;
+        let former: Option<Tenant> = locked.read("json")?;
+        let added = &tenant.endpoints() - &former.unwrap_or_default().endpoints();
+        if added.is_empty() {
+            locked.replace(Some(tenant))?;
+            return Ok(None);
+        }
+        // Two tenants must not add one endpoint at the same time. No tenant's name has an underscore.
+        let _endpoints = lock_file(&self.directory.join("_endpoints.lock")).await?;
+        for other in block_in_place(|| self.read_all())?.values().flatten() {
+            if let Some(taken) = other.endpoints().intersection(&added).next() {
+                return Ok(Some(*taken));
             }
+        }
+        locked.replace(Some(tenant))?;
+        Ok(None)
+    }
+}
+
+/// The lock lasts until the file is dropped.
+async fn lock_file(path: &Path) -> io::Result<File> {
+    let file = block_in_place(|| File::create(path))?;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => sleep(LOCK_PAUSE).await,
+            Err(TryLockError::Error(error)) => return Err(error),
         }
     }
 }

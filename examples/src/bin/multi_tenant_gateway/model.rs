@@ -101,6 +101,16 @@ pub(crate) struct Certificate {
 }
 
 impl Tenant {
+    /// The addresses of all its backends, each in one spelling.
+    pub(crate) fn endpoints(&self) -> BTreeSet<SocketAddr> {
+        let all = self
+            .backends
+            .values()
+            .flat_map(|backend| &backend.endpoints);
+        all.map(|address| SocketAddr::new(address.ip().to_canonical(), address.port()))
+            .collect()
+    }
+
     pub(crate) fn differs_in_one_host(&self, other: &Self) -> bool {
         let names = BTreeSet::from_iter(self.hosts.keys().chain(other.hosts.keys()));
         let differs = |name: &&String| self.hosts.get(*name) != other.hosts.get(*name);

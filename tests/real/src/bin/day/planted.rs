@@ -42,7 +42,7 @@ pub(crate) async fn run(args: Args) -> Result<(), TestError> {
         *id = world.free_tenant(&mut random, false).await?;
     }
     let [misrouted, unblocked, unreachable, frozen] = ids;
-    let foreign = world.ledger().tenants[frozen].pods[0].1.address;
+    let foreign = world.unlisted_pod(frozen).await?;
     let closed = free_address().await?;
     let set = |pointer: &'static str, value: Value| {
         move |mut document: Option<Value>| {

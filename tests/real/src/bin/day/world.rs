@@ -138,6 +138,12 @@ impl World {
         self.edit_with(id, edit, Some).await
     }
 
+    /// A pod that answers for this tenant, but is not in its document. The gateway refuses a listed one to other tenants.
+    pub(crate) async fn unlisted_pod(&self, id: usize) -> Result<std::net::SocketAddr, TestError> {
+        let name = self.ledger().tenants[id].name.clone();
+        self.supplies.lock().await.pod(&name, 0).await
+    }
+
     /// Sends the result of `tamper` instead of the tenant's document, or nothing for `None`.
     pub(crate) async fn edit_with(
         &self,
