@@ -11,9 +11,8 @@
 //! closes the xDS streams, then stops the server. An optional argument sets the listen address.
 //!
 //! Portolan serves the router, because `axum::serve` has no HTTP/2 keepalive: a frozen proxy would appear connected
-//! forever and block shutdown. Portolan's server also passes each peer's address on to the discovery services, which
-//! refuse secrets to a client with an unknown address. If your routes need WebSockets or `ConnectInfo`, keep
-//! `axum::serve` for them and serve xDS on a dedicated port.
+//! forever and block shutdown. If your routes need WebSockets or `ConnectInfo`, keep `axum::serve` for them and serve
+//! xDS on a dedicated port.
 
 use std::collections::BTreeSet;
 use std::error::Error;
