@@ -127,6 +127,21 @@ impl Steering {
         plan.flat_map(|it| &it.steps).map(PlannedStep::of).collect()
     }
 
+    /// The number of NACKing nodes that stops a rollout.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn quorum(&self) -> usize {
+        self.groups.settings.quorum
+    }
+
+    /// The configurations that a group has assigned to all nodes except canaries, each with the start of its period. Oldest first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn served_periods(&self, group: &str) -> Vec<(ConfigId, std::time::SystemTime)> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().served_periods())
+    }
+
     /// An entry for each configuration in the history of a group.
     #[doc(hidden)]
     #[must_use]

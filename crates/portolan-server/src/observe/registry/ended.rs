@@ -26,6 +26,7 @@ pub struct EndedStream {
     /// See [`OversizedFailures::failing_since`].
     failing_since: Option<SystemTime>,
     pub(super) was_outdated: bool,
+    pub(super) last_complete: Option<SystemTime>,
     was_unresponsive: bool,
     code: Code,
     reason: Box<str>,
@@ -46,6 +47,7 @@ impl EndedStream {
             ended: SystemTime::now(),
             failing_since: None,
             was_outdated: false,
+            last_complete: None,
             was_unresponsive: *reason == CloseReason::Stalled,
             code: reason.status().code(),
             reason: cut(&reason.to_string(), MAX_TEXT).into(),
@@ -100,6 +102,14 @@ impl EndedStream {
     #[must_use]
     pub fn was_outdated(&self) -> bool {
         self.was_outdated
+    }
+
+    /// A time at which the client had all that was published for it, and after which it ACKed nothing. `None` if it ended with
+    /// a NACK or with a part of a change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_complete(&self) -> Option<SystemTime> {
+        self.last_complete
     }
 
     /// Whether the server gave up on the client, which may still run.

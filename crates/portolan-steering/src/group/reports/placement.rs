@@ -106,6 +106,11 @@ impl Group {
         })
     }
 
+    pub(crate) fn served_periods(&self) -> Vec<(ConfigId, SystemTime)> {
+        let periods = timeline::of(&self.state.archive);
+        Vec::from_iter(periods.iter().map(|period| (period.config, period.since)))
+    }
+
     /// Empty without a rollout. A node has an entry for each of its streams.
     pub(crate) fn placed_nodes(&self) -> Vec<PlacedNode> {
         let state = &self.state;
