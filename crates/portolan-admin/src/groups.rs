@@ -18,7 +18,7 @@ use crate::admin::MAX_READERS;
 use crate::api::{
     ChangeCounts, DifferenceEnd, DifferenceJson, GroupJson, GroupProblemsJson, GroupsJson,
 };
-use crate::diagnoses::{Origins, lines, titles};
+use crate::diagnoses::{Origins, lines, no_endpoints, titles};
 use crate::findings::Findings;
 use crate::history::{Contents, Types};
 use crate::query::Query;
@@ -270,12 +270,14 @@ pub(crate) async fn get(
         let origins = status
             .map(|status| status.origins(&name))
             .unwrap_or_default();
+        let no_endpoints = no_endpoints::diagnosis(&groups.origins, &name, &publications);
         Ok(GroupDetails {
             problems: GroupProblemsJson {
                 problems: lines(
                     diagnoses
                         .iter()
-                        .filter(|diagnosis| diagnosis.group.as_ref() == Some(&name)),
+                        .filter(|diagnosis| diagnosis.group.as_ref() == Some(&name))
+                        .chain(&no_endpoints),
                 ),
             },
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),

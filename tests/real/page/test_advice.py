@@ -1,9 +1,15 @@
 """The page blames the right change, and its next steps work."""
 
 import json
+import re
 
 from playwright.sync_api import Route, expect
 from serve import TYPES, ServeTest, portolan, wait_until
+
+# The elements of a group's page that reach beyond the screen, except for the tabs, which scroll.
+CUT_OFF = """() => [...document.querySelectorAll("#group :not(nav *)")]
+  .filter((element) => element.checkVisibility() && element.getBoundingClientRect().right > innerWidth)
+  .map((element) => element.outerHTML.slice(0, 80))"""
 
 
 class AdviceTest(ServeTest):
@@ -160,8 +166,7 @@ class AdviceTest(ServeTest):
             response = route.fetch()
             route.fulfill(response=response, body=response.text().replace("the key is not valid", f"{error}; {advice}"))
 
-        self.page.route("**/api/v1/fleet", replace_reason)
-        self.page.route("**/api/v1/fleet?wait=*", lambda _: None)
+        self.page.route("**/history", replace_reason)
         self.start_with_a_nacked_secret()
         expect(self.cards.locator("blockquote b")).to_have_text(error)
         expect(self.cards.locator("[data-key='Next step']")).to_contain_text("check their /certs")
@@ -177,6 +182,27 @@ class AdviceTest(ServeTest):
         self.join("edge-1")
         mistyped.process.kill()
         expect(self.page.locator("#problems")).to_be_hidden()
+
+    def test_a_denial_counts_its_errors_and_names_the_place_of_the_first(self) -> None:
+        self.start_with_nodes()
+        for name in ["a", "b", "c"]:
+            self.write(f"edge/{name}.yaml", "resources: [")
+        self.open_group()
+        expect(self.cards.locator("blockquote")).to_contain_text(re.compile(r"the first of 3 errors is \S*a\.yaml:\d+"))
+
+    def test_an_added_resource_shows_its_content_and_long_names_fit_a_phone(self) -> None:
+        name = "x" * 120
+        self.write_clusters("web", group=name)
+        self.start()
+        self.join(f"{name}-1")
+        self.page.set_viewport_size({"width": 360, "height": 800})
+        self.open(f"#view=group&name={name}")
+        expect(self.entries()).to_have_count(1)
+        self.write_clusters("web", f"invalid{name}", group=name)
+        expect(self.page.locator(".fields ins")).to_contain_text('"eds_cluster_config"')
+        expect(self.cards).to_contain_text("Changed in")
+        self.assertEqual(self.page.evaluate(CUT_OFF), [])
+        self.assertEqual(self.page.evaluate("document.documentElement.scrollWidth"), 360)
 
     def test_a_reason_is_shown_as_it_was_written(self):
         self.start_with_nodes()

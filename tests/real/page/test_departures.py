@@ -35,6 +35,11 @@ class DepartureTest(ServeTest):
         expect(self.cards.locator("h2")).to_have_text("1 node left without a change")
         expect(self.cards).to_contain_text("edge-3")
 
+    def expect_a_revert_to_end_the_warning(self) -> None:
+        self.fleet.publish("edge", "web")
+        expect(self.cards.locator("h2")).to_have_text("Up to date")
+        expect(self.cards.locator("[data-key=Disconnected]")).to_contain_text("edge-3")
+
     def stop_after_some_seconds(self, state: str) -> None:
         expect(self.row).to_contain_text(state)
         expect(self.row.locator("time")).to_have_text(re.compile(r"^([6-9]|\d\d) s"))
@@ -49,17 +54,19 @@ class DepartureTest(ServeTest):
         expect(self.cards.locator("[data-key=Disconnected]")).to_contain_text("edge-3")
         self.assertNotIn("Warning", portolan(self.fleet.address, "status"))
 
-    def test_a_proxy_that_hangs_during_a_change_is_left_behind(self) -> None:
+    def test_a_proxy_that_hangs_during_a_change_is_left_behind_until_its_revert(self) -> None:
         self.proxy.send_signal(signal.SIGSTOP)
         self.fleet.publish("edge", "web", "cart")
         self.expect_a_warning()
+        self.expect_a_revert_to_end_the_warning()
 
-    def test_a_proxy_that_timed_out_is_left_behind_by_the_next_change(self) -> None:
+    def test_a_proxy_that_timed_out_is_left_behind_by_the_next_change_until_its_revert(self) -> None:
         self.proxy.send_signal(signal.SIGSTOP)
         expect(self.row).to_contain_text("Disconnected")
         expect(self.headline).not_to_contain_text("left")
         self.fleet.publish("edge", "web", "cart")
         self.expect_a_warning()
+        self.expect_a_revert_to_end_the_warning()
 
     def test_a_proxy_that_is_stopped_while_it_warms_causes_no_warning(self) -> None:
         self.fleet.publish("edge", "web", "slow")

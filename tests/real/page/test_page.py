@@ -143,20 +143,12 @@ class PageTest(unittest.TestCase):
         self.nack_a_change(earlier="Last accepted")
         self.fleet.publish("edge", *SERVICES, "invalid", "search")
         expect(self.page.locator(".entry").first).to_contain_text(re.compile("search.*NACKed by 3"))
-        # All clients of this fleet NACK alike. These are the responses if only a new node does.
-        history = self.page.request.get(f"{self.fleet.address}api/v1/groups/edge/history").json()
-        history["entries"][1].update(was_nacked=False, reached="all")
-        history["previous"] = history["entries"][1]["id"]
-        node = self.page.request.get(f"{self.fleet.address}api/v1/nodes/edge-1").json()
-        node["streams"][0]["types"][0]["nack"]["resources"] = ["invalid", "search", *SERVICES]
-        self.page.route("**/history", lambda route: route.fulfill(json=history))
-        self.page.route("**/nodes/edge-*", lambda route: route.fulfill(json=node))
-        self.page.reload()
-        expect(self.page.locator(".entry .badge")).to_have_text(["NACKed", "Earlier", "Earlier"])
+        expect(self.page.locator(".entry .badge")).to_have_text(["NACKed", "Was NACKed", "Last accepted"])
         expect(self.page.locator("[data-key='Changed in']")).to_contain_text("Added cluster invalid")
         expect(self.page.locator(".fields")).to_contain_text("added cluster invalid")
         expect(self.page.locator(".cards")).not_to_contain_text("search")
-        expect(self.page.locator("#group")).not_to_contain_text("portolan rollback")
+        first = self.page.locator(".entry code").last.inner_text()
+        expect(self.page.locator(".command", has_text="portolan rollback")).to_contain_text([f"--to={first}"])
 
     def test_a_cancelled_rollout_is_no_failure_and_holds_nothing_back(self) -> None:
         self.fleet.kill()
@@ -543,6 +535,8 @@ class PageTest(unittest.TestCase):
         expect(history.locator(".entry")).to_have_count(2)
         history.locator("summary").click()
         expect(history.locator(".event")).to_contain_text(['endpoints of "search"'] * 11)
+        expect(history.locator(".fields")).to_contain_text("changed endpoint search")
+        history.locator(".entry").first.click()
         expect(history.locator(".fields")).to_contain_text("added cluster search")
         expect(history.locator(".drains")).to_have_text("No listener drains its connections.")
         first = history.locator(".entry code").last.inner_text()

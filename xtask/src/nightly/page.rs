@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::clients_lane::interop;
 use crate::program::{self, Profile};
 use crate::workspace::{Workspace, capture, succeed};
 use crate::{python, tools};
@@ -30,6 +31,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     tools::require(workspace, "etcd")?;
     let (mut tests, browser) = python(workspace, Profile::Test)?;
     tests.args(["-m", "unittest", "discover", "tests/real/page"]);
+    tests.env("ENVOY_BIN", interop::envoy(workspace)?);
     succeed(tests.env("PORTOLAN_BIN", program::cli_with_etcd(workspace)?))?;
     Ok(browser.display().to_string())
 }

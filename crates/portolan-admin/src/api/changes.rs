@@ -24,6 +24,54 @@ pub struct HistoryJson {
     /// The replicas that did not report their nodes.
     #[serde(default)]
     pub uncounted_replicas: Vec<String>,
+    /// The present NACKs of the group's nodes, newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nacks: Vec<NackJson>,
+}
+
+/// The nodes that NACK the same resources, and the change that introduced these.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct NackJson {
+    #[serde(rename = "type")]
+    pub type_name: String,
+    /// At least one of them is invalid. Empty if no node could be inspected.
+    pub resources: Vec<String>,
+    /// The first different messages.
+    pub reasons: Vec<NackReasonJson>,
+    pub node_count: usize,
+    #[serde(with = "crate::time")]
+    pub since: SystemTime,
+    /// The first change of the resources that the nodes have not ACKed. `None` if it is not stored.
+    pub changed_in: Option<EntryKey>,
+    /// The number of later changes to the same resources. One of them can be invalid too.
+    pub later_changes: usize,
+    /// The configuration that the nodes ran before `changed_in`.
+    pub accepted: Option<ConfigId>,
+}
+
+/// A message, and the nodes that have sent it.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct NackReasonJson {
+    pub reason: String,
+    /// The first of `node_count` IDs.
+    pub nodes: Vec<String>,
+    pub node_count: usize,
+}
+
+/// Identifies an entry of a history, in which a configuration can appear several times.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct EntryKey {
+    pub id: ConfigId,
+    #[serde(with = "crate::time")]
+    pub since: SystemTime,
+}
+
+/// The configuration that the nodes ran before another one, and the difference between both.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct BaseJson {
+    pub id: ConfigId,
+    pub changes: ChangeCounts,
+    pub first_changes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -54,6 +102,9 @@ pub struct ConfigurationJson {
     /// The first of these changes, such as `changed listener ingress`.
     #[serde(default)]
     pub first_changes: Vec<String>,
+    /// Present if the nodes came to this configuration from another one than `replaced`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<BaseJson>,
     /// `None` from an earlier release.
     pub nodes: Option<ConfigurationNodes>,
     /// Whether a node has ever NACKed it. Only steering records that.
@@ -182,6 +233,9 @@ pub struct StageJson {
     pub soak_ends: Option<String>,
     /// A reason for a wait other than the soak time and the ACKs.
     pub waits_for: Option<String>,
+    /// A sentence if nodes NACK the change, but too few to stop the rollout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]

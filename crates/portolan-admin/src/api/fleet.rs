@@ -22,6 +22,9 @@ pub struct FleetJson {
     pub problems: Vec<ProblemJson>,
     #[serde(default)]
     pub notes: Vec<NoteJson>,
+    /// The start of the youngest replica, for as long as the list would still have the nodes that left before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_since: Option<String>,
     /// It comes last, because the route appends entries that are encoded already.
     pub nodes: Vec<NodeJson<'static>>,
 }

@@ -10,6 +10,7 @@ mod kind;
 mod lines;
 #[cfg(feature = "metrics")]
 mod metrics;
+pub(crate) mod no_endpoints;
 mod oversized;
 mod unreported;
 

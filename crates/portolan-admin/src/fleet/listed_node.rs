@@ -18,7 +18,7 @@ use crate::type_names::type_name;
 /// the server's registry, which keeps a limited number of ended streams, drops its stream.
 ///
 /// Keep this equal to `MEMORY` in `delivery_tracker/departures.rs` of `portolan-translator`, which counts disconnected nodes for a part.
-const MEMORY: Duration = Duration::from_secs(600);
+pub(super) const MEMORY: Duration = Duration::from_secs(600);
 
 /// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl ListedNode {
     pub(super) fn of_ended_streams(origins: &Origins, now: SystemTime) -> Vec<Self> {
         let mut ended = origins.xds.status().all_ended_streams();
         ended.retain(|stream| now.duration_since(stream.ended()).unwrap_or_default() < MEMORY);
-        let mut left_behind = LeftBehind::new(origins.groups.as_deref());
+        let mut left_behind = LeftBehind::new(origins);
         let mut entries = Vec::new();
         for stream in &ended {
             entries.push(Self::encode(NodeJson {

@@ -1,19 +1,21 @@
 //! Lists a history in the order of events, so that each entry is compared with the configuration that it replaced.
 
+use std::time::SystemTime;
+
 use portolan_cache::PastPublication;
 use portolan_steering::{ConfigId, ModelChange};
 
 use super::difference::{self, ChangedResource};
 use super::nodes::GroupNodes;
 use super::{Entry, History, Types};
-use crate::api::{ChangeCounts, ConfigurationJson, ConfigurationNodes};
+use crate::api::{BaseJson, ChangeCounts, ConfigurationJson, ConfigurationNodes};
 use crate::groups::label;
 
 /// The number of changed resources that an entry names.
 const MAX_NAMED: usize = 2;
 
-struct Row<'a> {
-    entry: &'a Entry,
+pub(super) struct Row<'a> {
+    pub(super) entry: &'a Entry,
     /// `None` if the source of this replica never had the configuration, or if it is only stored because it is served.
     change: Option<&'a ModelChange>,
     is_repeated: bool,
@@ -27,20 +29,21 @@ impl History {
         for (position, row) in rows.iter().enumerate() {
             let mut json = row.json(nodes);
             if let Some(old) = self.replaced_entry(row, rows.get(position + 1)) {
-                let types = Types::Configuration(row.entry.steering.as_ref());
-                let changes = difference::changes(&old.snapshot, &row.entry.snapshot, types);
-                let named = changes.iter().take(MAX_NAMED);
-                json.replaced = Some(old.json.id);
-                json.changes = Some(ChangeCounts::of(&changes));
-                json.first_changes = named.map(ChangedResource::title).collect();
+                let edit = row.entry.compared_with(old);
+                json.replaced = Some(edit.id);
+                json.changes = Some(edit.changes);
+                json.first_changes = edit.first_changes;
             }
+            let base = self.base(&rows, position);
+            let base = base.filter(|base| Some(base.json.id) != json.replaced);
+            json.base = base.map(|base| row.entry.compared_with(base));
             listing.push(json);
         }
         listing
     }
 
     /// The entries in their order, and between them the earlier changes to the same configurations.
-    fn rows(&self) -> Vec<Row<'_>> {
+    pub(super) fn rows(&self) -> Vec<Row<'_>> {
         let mut rows = Vec::new();
         let mut unlisted = &self.changes[..];
         for entry in &self.entries {
@@ -87,7 +90,11 @@ impl History {
     }
 
     /// `None` if it is no longer stored. A comparison with an older one would blame this row for other changes.
-    fn replaced_entry<'a>(&'a self, row: &Row<'_>, below: Option<&Row<'a>>) -> Option<&'a Entry> {
+    pub(super) fn replaced_entry<'a>(
+        &'a self,
+        row: &Row<'_>,
+        below: Option<&Row<'a>>,
+    ) -> Option<&'a Entry> {
         let Some(replaced) = row.change.and_then(|change| change.replaced) else {
             return Some(below?.entry);
         };
@@ -104,7 +111,28 @@ impl History {
     }
 }
 
+impl Entry {
+    fn compared_with(&self, old: &Self) -> BaseJson {
+        let types = Types::Configuration(self.steering.as_ref());
+        let changes = difference::changes(&old.snapshot, &self.snapshot, types);
+        let named = changes.iter().take(MAX_NAMED);
+        BaseJson {
+            id: old.json.id,
+            changes: ChangeCounts::of(&changes),
+            first_changes: named.map(ChangedResource::title).collect(),
+        }
+    }
+}
+
 impl Row<'_> {
+    /// The time at which the model changed to the configuration.
+    pub(super) fn since(&self) -> SystemTime {
+        match self.change {
+            Some(change) if self.is_repeated => change.at,
+            _ => self.entry.json.since,
+        }
+    }
+
     fn json(&self, nodes: &GroupNodes) -> ConfigurationJson {
         let newest = self.entry.json.clone();
         match self.change {
@@ -139,7 +167,7 @@ pub(super) fn published_changes(published: &[PastPublication]) -> Vec<ModelChang
             changes.push(ModelChange {
                 config,
                 replaced,
-                at: past.published().unwrap_or(std::time::UNIX_EPOCH),
+                at: past.published().unwrap_or(SystemTime::UNIX_EPOCH),
                 label: label(past.snapshot()),
             });
         }

@@ -6,6 +6,7 @@
 //! If the source reverts a quarantined part during a rollback, `history` can mark the new model `reached only some nodes` before its
 //! release.
 
+mod base;
 mod difference;
 mod drains;
 #[cfg(feature = "explain")]
@@ -13,6 +14,8 @@ mod explain;
 mod fields;
 mod kept;
 mod listing;
+mod nack_origin;
+mod nacks;
 mod nodes;
 mod previous;
 mod tree;
@@ -38,8 +41,8 @@ pub use self::drains::drains_between;
 pub(crate) use self::drains::{DrainedListener, delayed_listeners, drained_listeners};
 pub use self::fields::fields_between;
 use self::nodes::GroupNodes;
-pub(crate) use self::updates::is_configuration;
-use self::updates::{describe_updates, published_updates, steered_updates};
+pub(crate) use self::updates::{describe_updates, is_configuration};
+use self::updates::{published_updates, steered_updates};
 use crate::api::{ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach};
 use crate::fleet::Fleet;
 use crate::groups::{GroupStore, label};
@@ -72,6 +75,7 @@ impl Histories {
             .route("/api/v1/groups/{name}/history", get(list))
             .route("/api/v1/groups/{name}/history/diff", get(diff))
             .route("/api/v1/groups/{name}/history/nodes", get(nodes::get))
+            .route("/api/v1/groups/{name}/history/nacks", get(nacks::get))
             .with_state(self)
     }
 
@@ -114,6 +118,9 @@ impl Histories {
         };
         let history = History {
             changes,
+            periods: steering
+                .map(|steering| steering.served_periods(group))
+                .unwrap_or_default(),
             kept: kept.unwrap_or_default(),
             name: group.to_owned(),
             receptions,
@@ -139,6 +146,8 @@ pub(crate) struct History {
     entries: Vec<Entry>,
     /// Oldest first.
     changes: Vec<ModelChange>,
+    /// See [`Steering::served_periods`].
+    periods: Vec<(ConfigId, SystemTime)>,
     /// See [`Steering::kept_configs`].
     kept: BTreeMap<Option<ConfigId>, usize>,
     /// Also of the configurations whose content only other replicas have. Empty without steering.
@@ -285,6 +294,7 @@ impl Entry {
                 repeated: false,
                 replaced: None,
                 changes: None,
+                base: None,
             };
             Some(Self {
                 json,
@@ -323,6 +333,7 @@ impl Entry {
                 repeated: false,
                 replaced: None,
                 changes: None,
+                base: None,
             };
             entries.push(Self {
                 json,
@@ -422,7 +433,10 @@ async fn list(
     State(histories): State<Histories>,
     Path(name): Path<String>,
 ) -> Result<Json<HistoryJson>, Problem> {
-    let nodes = GroupNodes::count(&histories, &name).await;
+    let (nodes, nacks) = tokio::join!(
+        GroupNodes::count(&histories, &name),
+        nacks::of_all_replicas(&histories, &name)
+    );
     let blocking = histories.blocking.clone();
     let read = move || {
         let history = histories.of(&name)?;
@@ -438,6 +452,7 @@ async fn list(
             entries: history.listing(&nodes),
             previous: history.previous().ok().map(|entry| entry.json.id),
             updates,
+            nacks: history.trace(nacks),
             uncounted_replicas: nodes.uncounted_replicas,
             name,
         }))

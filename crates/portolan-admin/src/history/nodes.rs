@@ -7,6 +7,7 @@ use axum::extract::{Path, State};
 use futures_util::future::join_all;
 use portolan_server::NodeStatus;
 use portolan_steering::ConfigId;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use super::{Histories, is_configuration};
@@ -30,7 +31,12 @@ pub(super) struct GroupNodes {
 impl GroupNodes {
     pub(super) async fn count(histories: &Histories, group: &str) -> Self {
         let others = histories.fleet.others(Scope::Fleet);
-        let answers = join_all(others.iter().map(|replica| of_replica(replica, group))).await;
+        let answers = join_all(
+            others
+                .iter()
+                .map(|replica| of_replica(replica, group, "nodes")),
+        )
+        .await;
         let Json(own) = get(State(histories.clone()), Path(group.to_owned())).await;
         let mut nodes = Self {
             counts: vec![own],
@@ -60,10 +66,18 @@ impl GroupNodes {
     }
 }
 
-async fn of_replica(replica: &Replica, group: &str) -> Option<Counts> {
+/// Reads a route below the history of a group from another replica.
+pub(super) async fn of_replica<T: DeserializeOwned>(
+    replica: &Replica,
+    group: &str,
+    route: &str,
+) -> Option<T> {
     // A plus sign means a space only in a query.
     let group = String::from_iter(form_urlencoded::byte_serialize(group.as_bytes()));
-    let path = format!("/api/v1/groups/{}/history/nodes", group.replace('+', "%20"));
+    let path = format!(
+        "/api/v1/groups/{}/history/{route}",
+        group.replace('+', "%20")
+    );
     let body = timeout(REPLICA_TIMEOUT, replica.get(&path)).await.ok()?;
     serde_json::from_slice(&body.ok()?).ok()
 }
@@ -77,9 +91,37 @@ pub(super) async fn get(
     Json(blocking.run(move || histories.count_own_nodes(&name)).await)
 }
 
+/// The configuration that each node of a group should have on this replica.
+pub(super) struct Assignments {
+    served: Option<ConfigId>,
+    exceptions: HashMap<String, Option<ConfigId>>,
+}
+
+impl Assignments {
+    pub(super) fn of(&self, node: &NodeStatus) -> Option<ConfigId> {
+        *self.exceptions.get(node.id()).unwrap_or(&self.served)
+    }
+}
+
 impl Histories {
     fn count_own_nodes(&self, group: &str) -> Counts {
         let mut counts = Counts::new();
+        let assignments = self.assignments(group);
+        for node in self.fleet.xds.status().nodes() {
+            if group_of(&node) == Some(group)
+                && let Some(assigned) = assignments.of(&node)
+            {
+                let state = self.state_of_configuration(&node);
+                let nodes = counts.entry(assigned).or_default();
+                nodes.assigned += 1;
+                nodes.acked += usize::from(state == NodeState::Latest);
+                nodes.nacking += usize::from(state == NodeState::Nacking);
+            }
+        }
+        counts
+    }
+
+    pub(super) fn assignments(&self, group: &str) -> Assignments {
         let served = self.served_id(group);
         let mut exceptions = HashMap::new();
         if let Some(steering) = &self.steering {
@@ -90,18 +132,7 @@ impl Histories {
                 exceptions.insert(node.id, Some(node.config));
             }
         }
-        for node in self.fleet.xds.status().nodes() {
-            if group_of(&node) == Some(group)
-                && let Some(assigned) = exceptions.get(node.id()).unwrap_or(&served)
-            {
-                let state = self.state_of_configuration(&node);
-                let nodes = counts.entry(*assigned).or_default();
-                nodes.assigned += 1;
-                nodes.acked += usize::from(state == NodeState::Latest);
-                nodes.nacking += usize::from(state == NodeState::Nacking);
-            }
-        }
-        counts
+        Assignments { served, exceptions }
     }
 
     fn served_id(&self, group: &str) -> Option<ConfigId> {

@@ -53,7 +53,7 @@ pub(super) fn published_updates(publications: &[PastPublication]) -> Vec<UpdateJ
 }
 
 /// Names the resources of such types that differ. A type that a store has left out of one snapshot does not count.
-pub(super) fn describe_updates(
+pub(crate) fn describe_updates(
     old: &Snapshot,
     new: &Snapshot,
     steering: Option<&Steering>,

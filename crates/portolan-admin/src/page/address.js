@@ -9,6 +9,7 @@ const PARAMETERS = [
   "older",
   "newer",
   "at",
+  "update",
   "node",
   "state",
   "replica",

@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 
 /** Stands for a group name that is not safe to paste. */
 const PLACEHOLDER = "GROUP";
+const NEEDS_TOKEN = "Needs the command token: add --token-file=FILE, or set PORTOLAN_TOKEN.";
 
 document.addEventListener("click", ({ target }) => {
   const code = target instanceof Element && target.closest(".command")?.querySelector("code");
@@ -25,8 +26,7 @@ export function action(subcommand, flags, ...operands) {
   const line =
     commandLine(subcommand, flags, ...operands) ??
     withPlaceholder(commandLine(subcommand, flags, PLACEHOLDER));
-  line?.classList.add("action");
-  return line;
+  return h("div.action", line, h("p.token.empty", NEEDS_TOKEN));
 }
 
 /** @returns {boolean | undefined} `undefined` until it is known. */

@@ -11,6 +11,7 @@ import { breakable, count } from "./text.js";
  * @property {string} change
  * @property {string} type
  * @property {string} name
+ * @property {Record<string, unknown> | null} after
  * @property {{ path: string, before: unknown, after: unknown }[]} fields
  * @property {number} omitted_fields
  */
@@ -23,6 +24,8 @@ import { breakable, count } from "./text.js";
 const MAX_LISTED = 30;
 /** A longer value is indented over several lines. */
 const MAX_INLINE = 40;
+/** The number of shown lines of an added resource. */
+const MAX_ADDED_LINES = 200;
 
 /** @param {Difference} data */
 function changeList(data) {
@@ -31,24 +34,40 @@ function changeList(data) {
   return [
     h("ul.fields", data.changes.slice(0, MAX_LISTED).map(resource)),
     more > 0 && h("p.empty", count(more, "more resource")),
+  ];
+}
+
+/** @param {Difference} data */
+const effect = (data) =>
+  data.changes.length > 0 && [
     h("h4", "Effect on a node that applies it"),
     changedRequests(data.requests),
     drains(data),
   ];
-}
 
 /** @param {Change} entry */
-function resource({ change, type, name, fields, omitted_fields }) {
+function resource({ change, type, name, after, fields, omitted_fields }) {
   const isOpaque = change === "changed" && fields.length === 0;
   return h(
     "li",
     h("header", `${change} ${type} `, h("b", name)),
+    change === "added" && after && content(after),
     fields.map(({ path, before, after }) =>
       h("div", h("code", breakable(path)), side("del", before), side("ins", after)),
     ),
     isOpaque && h("p.empty", "Only its version, or redacted or unknown fields differ."),
     omitted_fields > 0 && h("p.empty", count(omitted_fields, "more field")),
   );
+}
+
+/** @param {Record<string, unknown>} added */
+function content(added) {
+  const lines = JSON.stringify({ ...added, "@type": undefined }, null, 2).split("\n");
+  const more = lines.length - MAX_ADDED_LINES;
+  return [
+    h("ins", breakable(lines.slice(0, MAX_ADDED_LINES).join("\n"))),
+    more > 0 && h("p.empty", count(more, "more line")),
+  ];
 }
 
 /**
@@ -85,8 +104,21 @@ export function showDifference(path, showsUpdates = true) {
   if (!data) return h("p.empty", placeholder("The difference", difference));
   return [
     changeList(data),
+    effect(data),
     showsUpdates && data.also_changed && h("p.empty", `Also changed: ${data.also_changed}.`),
   ];
+}
+
+/**
+ * Shows the difference between two publications. It has no effect, because the evaluation of requests ignores endpoints.
+ * @param {string} group
+ * @param {number} from
+ * @param {number} to
+ */
+export function showUpdate(group, from, to) {
+  const difference = readCostly(`api/v1/groups/${encodeURIComponent(group)}/diff?from=${from}&to=${to}`);
+  if (!difference.data) return h("p.empty", placeholder("The difference", difference));
+  return changeList(difference.data);
 }
 
 /**

@@ -25,6 +25,7 @@ const NOTHING = { data: null, error: null };
 /** @type {Map<string, Entry>} */
 const entries = new Map();
 let isConnected = false;
+let isAway = false;
 let listener = { contentChanged() {}, statusChanged() {} };
 
 class Entry {
@@ -142,8 +143,10 @@ export const isLoading = ({ data, error }) => data === null && error === null;
  * @param {string} subject
  * @param {Document} document
  */
-export const placeholder = (subject, { error }) =>
-  error ? `${subject} cannot be loaded: ${error.message}` : "Loading…";
+export function placeholder(subject, { error }) {
+  if (error) return `${subject} cannot be loaded: ${error.message}`;
+  return isAway ? `${subject}: unavailable until the page is live again.` : "Loading…";
+}
 
 /**
  * Draws the whole page. Then fetches the documents that it has read, and forgets the others.
@@ -171,10 +174,15 @@ export const documents = {
   /** Fetches all documents again. */
   refresh() {
     isConnected = true;
+    isAway = false;
     for (const entry of entries.values()) entry.outdate();
   },
-  /** Sends no request until the next `refresh`. */
-  suspend() {
+  /**
+   * Sends no request until the next `refresh`.
+   * @param {boolean} isOutage
+   */
+  suspend(isOutage) {
+    isAway = isOutage;
     isConnected = false;
     for (const entry of entries.values()) entry.stop();
   },

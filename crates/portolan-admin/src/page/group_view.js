@@ -7,7 +7,6 @@ import { explainSection, listenToExplain } from "./explain.js";
 import { STATES } from "./fleet.js";
 import { listenToFolds } from "./fold.js";
 import { historyPath, nodesOnOthers } from "./history.js";
-import { traceNack } from "./nack_origin.js";
 import { findingsSection, noteText } from "./problems.js";
 import { publicationList } from "./publications.js";
 import { statusCards } from "./status_cards.js";
@@ -30,6 +29,12 @@ const page = document.getElementById("group");
 page.addEventListener("input", ({ target }) => {
   if (target.matches("[data-value]"))
     address.replace({ ...address.read(), [target.name]: target.value });
+});
+
+// The cards can fill the screen, and their links to a change would then have no visible effect.
+page.addEventListener("click", ({ target }) => {
+  if (target.closest(".card a[href*='view=group']"))
+    page.querySelector(".timeline")?.scrollIntoView({ block: "nearest" });
 });
 
 /** Calls `draw` after an action of the reader that does not change the address. */
@@ -68,7 +73,8 @@ export function showGroup(fleet, current) {
     hasAdvisories: details.data.advisories.listed.length > 0,
     history: history.data,
     steering: steering.data,
-    nack: traceNack(nodes, history.data),
+    publications: details.data.publications.map(({ number }) => number),
+    knownSince: fleet.knownSince,
   };
   const notes = fleet.notes.filter(({ groups }) => groups.includes(name));
   render(

@@ -3,7 +3,7 @@
 import * as address from "./address.js";
 import { h, render } from "./dom.js";
 import { problemsHeadline } from "./problems.js";
-import { count, duration, number } from "./text.js";
+import { count, duration, number, unknownNodes } from "./text.js";
 
 const headline = document.getElementById("headline");
 const connection = document.getElementById("connection");
@@ -28,19 +28,16 @@ export function noteRollout(isInProgress) {
 export function showHeadline(summary, problems, unreachable) {
   shown = [summary, problems, unreachable];
   const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0) - summary.disconnected;
-  const late = summary.nacking + summary.behind + summary.left;
   const problem = problemsHeadline(problems);
   const rollout = hasRollout ? "A rollout is in progress" : null;
   const gap = unreachable > 0 ? `${count(unreachable, "replica")} unreachable` : null;
-  const calm = rollout ?? gap ?? (nodes === 0 ? "Fleet: no nodes" : "Fleet: all on the latest");
-  liveTitle =
-    problem ?? (late ? `${number(late)} of ${number(nodes)} not on the latest` : calm);
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const more = nodes > 0 ? "more " : "";
   const disconnected = part("disconnected", `${number(summary.disconnected)} ${more}disconnected`);
   if (summary.latest === nodes && !problem && !rollout && !gap) {
     render(headline, allOnLatest(nodes), disconnected && ["; ", disconnected]);
+    liveTitle = nodes === 0 ? "Fleet: no nodes" : "Fleet: all on the latest";
     return;
   }
   const latest = problem ? "on the last publication" : "on the latest";
@@ -69,12 +66,21 @@ export function showHeadline(summary, problems, unreachable) {
     headline,
     parts.filter(Boolean).map((each, index) => [index > 0 && "; ", each]),
   );
+  const hasOnlyGap = summary.latest === nodes && !rollout;
+  liveTitle = problem ?? (hasOnlyGap ? gap : headline.textContent);
 }
 
 function allOnLatest(nodes) {
   if (nodes === 0) return "No nodes are connected";
   if (nodes === 1) return "The only node is on the latest";
   return `All ${count(nodes, "node")} are on the latest`;
+}
+
+/** Shows that the list can lack nodes, while the control plane is young. */
+export function showStart(knownSince) {
+  const line = document.getElementById("start");
+  line.hidden = knownSince === null;
+  render(line, knownSince && unknownNodes(knownSince));
 }
 
 /** Shows the replicas, if there are several. Each reachable one is a filter that a second click removes. */

@@ -2,6 +2,8 @@
 
 import { capitalize, number } from "./text.js";
 
+/** @typedef {{ added: number, changed: number, removed: number }} Counts */
+
 /**
  * @typedef {object} Entry See `api/v1/groups/{name}/history`.
  * @property {string} id
@@ -17,7 +19,8 @@ import { capitalize, number } from "./text.js";
  * @property {string | null} replaced
  * @property {string | null} reached
  * @property {number} omitted
- * @property {{ added: number, changed: number, removed: number } | null} changes
+ * @property {Counts | null} changes
+ * @property {{ id: string, changes: Counts, first_changes: string[] }} [base]
  * @property {string[]} first_changes
  * @property {{ assigned: number, acked: number, nacking: number }} nodes
  */
@@ -28,8 +31,23 @@ import { capitalize, number } from "./text.js";
  * @property {boolean} steered
  * @property {Entry[]} entries Newest first.
  * @property {string | null} previous
- * @property {{ at: string, text: string }[]} updates
+ * @property {Update[]} updates
  * @property {string[]} uncounted_replicas
+ * @property {Nack[]} [nacks] Newest first.
+ */
+
+/** @typedef {{ at: string, text: string, publication: number }} Update */
+
+/**
+ * @typedef {object} Nack
+ * @property {string} type
+ * @property {string[]} resources
+ * @property {{ reason: string, nodes: string[], node_count: number }[]} reasons
+ * @property {number} node_count
+ * @property {string} since
+ * @property {{ id: string, since: string } | null} changed_in
+ * @property {number} later_changes
+ * @property {string | null} accepted
  */
 
 /** @param {string} name */
@@ -59,10 +77,29 @@ export const nodesOnOthers = (history) =>
   (history?.entries ?? []).reduce((sum, { served, nodes }) => sum + (served ? 0 : nodes.assigned), 0);
 
 /**
+ * The entry of the change that introduced a NACK.
+ * @param {History | null} history
+ * @param {Nack} nack
+ */
+export const nackedEntry = (history, { changed_in }) =>
+  history?.entries.find(({ id, since }) => id === changed_in?.id && since === changed_in.since);
+
+/**
+ * The last change of endpoints or secrets, if no configuration has followed it.
+ * @param {History | null} history
+ */
+export function newestUpdate(history) {
+  const entry = history?.entries[0];
+  const update = history?.updates[0];
+  return entry && update && Date.parse(update.at) > Date.parse(entry.since) ? update : undefined;
+}
+
+/**
  * For example "Added cluster cart, changed route routes and 2 more".
  * @param {Entry} entry
  */
-export function entryTitle({ changes, first_changes }) {
+export function entryTitle(entry) {
+  const { changes, first_changes } = entry.base ?? entry;
   if (!changes) return "No earlier configuration is stored";
   const more = changes.added + changes.changed + changes.removed - first_changes.length;
   const first = capitalize(first_changes.join(", ") || "no resource changed");

@@ -3,7 +3,7 @@
 import * as address from "./address.js";
 import { drawWithDocuments } from "./documents.js";
 import { prepare, sort, summarize } from "./fleet.js";
-import { showConnection, showHeadline, showReplicas } from "./head.js";
+import { showConnection, showHeadline, showReplicas, showStart } from "./head.js";
 import { listenToKeys } from "./keys.js";
 import { showNodes } from "./nodes_view.js";
 import { showNotes, showProblems } from "./problems.js";
@@ -47,7 +47,7 @@ for (const event of ["hashchange", "popstate", "addresschange"]) {
 listenToKeys();
 setInterval(tick, 1000);
 
-function changed({ replica, other_replicas, summary, problems, notes, nodes }) {
+function changed({ replica, other_replicas, summary, problems, notes, nodes, known_since }) {
   const elsewhere = other_replicas.reduce((sum, other) => sum + other.nodes, 0);
   const own = { name: replica ?? "this replica", nodes: summary.nodes - elsewhere };
   Object.assign(fleet, {
@@ -55,6 +55,7 @@ function changed({ replica, other_replicas, summary, problems, notes, nodes }) {
     summary,
     problems,
     notes,
+    knownSince: known_since ?? null,
     replica,
     replicas: [own, ...other_replicas],
   });
@@ -99,6 +100,7 @@ function showView() {
   showHeadline(summarize(fleet.nodes, fleet.summary), fleet.problems, unreachable);
   showProblems(fleet.problems);
   showNotes(fleet.notes);
+  showStart(fleet.knownSince);
   showReplicas(fleet.replicas, current);
   for (const link of document.querySelectorAll("nav a[data-view]")) {
     link.setAttribute(

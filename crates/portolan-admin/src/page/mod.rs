@@ -52,7 +52,6 @@ const FILES: &[(&str, &str)] = &[
     file!("keys.js"),
     file!("list.js"),
     file!("main.js"),
-    file!("nack_origin.js"),
     file!("nack_text.js"),
     file!("node_view.js"),
     file!("nodes_view.js"),

@@ -17,6 +17,12 @@ const SECRET_FILES = /; the secret names files, which Envoy [^;]*$/;
 export const hasSecretFiles = (reason) => SECRET_FILES.test(reason);
 
 /**
+ * Envoy ACKs the same bytes of a secret or an extension configuration the second time, and does not load them.
+ * @param {string} type
+ */
+export const canResend = (type) => type !== "secret" && type !== "extension_config";
+
+/**
  * A message without dump markers and escaped line breaks.
  * @param {string} message
  */

@@ -5,8 +5,7 @@ import { action } from "./commands.js";
 import { placeholder, read } from "./documents.js";
 import { h, render } from "./dom.js";
 import { STATES, stateAt } from "./fleet.js";
-import { canResend } from "./nack_origin.js";
-import { tidyNack } from "./nack_text.js";
+import { canResend, tidyNack } from "./nack_text.js";
 import { stateMark } from "./nodes_view.js";
 import { breakable, clock, count, duration, remaining, since, version } from "./text.js";
 

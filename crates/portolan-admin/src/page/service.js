@@ -62,7 +62,7 @@ export function follow(listener) {
 function noteGap(error) {
   failure = error;
   isFollowing = false;
-  documents.suspend();
+  documents.suspend(error !== null);
 }
 
 async function preview(listener, signal) {
@@ -82,7 +82,7 @@ async function poll(listener, signal) {
     if (signal.aborted) return;
     if (error) {
       noteGap(error);
-      listener.statusChanged();
+      listener.contentChanged();
       await (error.isDenial ? delay(LONG_PAUSE) : earliest);
       continue;
     }

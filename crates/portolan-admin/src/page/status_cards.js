@@ -5,15 +5,14 @@ import { action, commandLine, connectHint, noTokenHint, rollbackStep, step } fro
 import { releasePath, showDifference } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, nodesOnOthers, shortId, withShortIds } from "./history.js";
-import { canResend } from "./nack_origin.js";
-import { hasSecretFiles, isShortened, splitNack } from "./nack_text.js";
+import { entryTitle, nackedEntry, newestUpdate, nodesOnOthers, shortId, withShortIds } from "./history.js";
+import { canResend, hasSecretFiles, isShortened, splitNack, tidyNack } from "./nack_text.js";
 import { CORRECT_FIRST, endpoints, isDenial, remedy } from "./problems.js";
 import { quarantined, steps } from "./steering.js";
-import { ago, breakable, count, number, plainCancellation, since } from "./text.js";
+import { ago, breakable, count, number, plainCancellation, since, unknownNodes } from "./text.js";
+import { entryLink, updateLink } from "./timeline.js";
 
-/** @import { Entry, History } from "./history.js" */
-/** @import { NackOrigin } from "./nack_origin.js" */
+/** @import { Entry, History, Nack } from "./history.js" */
 /** @import { Problem } from "./problems.js" */
 
 /**
@@ -27,7 +26,7 @@ import { ago, breakable, count, number, plainCancellation, since } from "./text.
  * @property {{ role: string }} [assigned]
  */
 
-/** @typedef {{ step: number, steps: number, soak_ends: string | null, waits_for: string | null }} Rollout */
+/** @typedef {{ step: number, steps: number, soak_ends: string | null, waits_for: string | null, warning?: string }} Rollout */
 
 /**
  * @typedef {object} Steering See `api/v1/steering/{name}`.
@@ -50,11 +49,20 @@ import { ago, breakable, count, number, plainCancellation, since } from "./text.
  * @property {boolean} hasAdvisories
  * @property {History | null} history
  * @property {Steering | null} steering
- * @property {NackOrigin} nack
+ * @property {number[]} publications The numbers of the stored ones, newest first.
+ * @property {string | null} knownSince
  */
 
 /** The number of different reasons, and of names, in a card. */
 const MAX_LISTED = 3;
+
+const CORRECT = "Correct the resource in the source, or revert the change there.";
+
+/**
+ * A warning beside which the group must not look healthy.
+ * @param {Problem} problem
+ */
+const failsRequests = ({ cause }) => cause === "no_endpoints";
 
 /**
  * The most urgent card first. There is at least one.
@@ -67,17 +75,22 @@ export function statusCards(group) {
   const left = group.disconnected.filter((node) => node.left_behind);
   /** @param {boolean} isWarning */
   const problems = (isWarning) =>
-    group.problems.filter(({ warning }) => warning === isWarning).map((p) => problemCard(group, p));
+    group.problems
+      .filter((problem) => problem.warning === isWarning && !failsRequests(problem))
+      .map((problem) => problemCard(group, problem));
+  const emptyClusters = group.problems.filter(failsRequests).map((problem) => problemCard(group, problem));
   const cards = [
-    nacking.length > 0 && nackCard(group, nacking),
+    ...nackCards(group, nacking),
     ...problems(false),
     behind.length > 0 &&
-      nodesCard(group, behind, `${share(group, behind)} behind for more than 30 s`),
+      nodesCard(group, behind, `${share(group, behind.length)} behind for more than 30 s`),
     left.length > 0 && leftCard(group, left),
     denied.length > 0 && nodesCard(group, denied, `${count(denied.length, "node")} denied access`),
     group.steering?.rollout && rolloutCard(group, group.steering.rollout),
   ].filter(Boolean);
-  return h("div.cards", cards.length > 0 ? cards : calmCard(group), problems(true));
+  // A cluster without endpoints replaces only the reassuring card, and not that of a group without nodes.
+  const isCalm = cards.length === 0 && (emptyClusters.length === 0 || group.nodes.length === 0);
+  return h("div.cards", cards, emptyClusters, isCalm && calmCard(group), problems(true));
 }
 
 /**
@@ -105,30 +118,35 @@ function card({ tone, title, start, effect }, rows) {
 
 /**
  * @param {Group} group
- * @param {FleetNode[]} some
+ * @param {number} some
  */
 function share({ nodes, isComplete }, some) {
-  if (!isComplete) return `At least ${count(some.length, "node")}`;
-  return `${number(some.length)} of ${count(nodes.length, "node")}`;
+  if (!isComplete || some > nodes.length) return `At least ${count(some, "node")}`;
+  return `${number(some)} of ${count(nodes.length, "node")}`;
 }
 
 /**
  * The last change of any type. Endpoints and secrets are no part of a configuration.
  * @param {Group} group
  */
-function lastChange({ history }) {
-  const entry = history?.entries[0];
-  const update = history?.updates[0];
-  const isUpdateNewer = entry && update && Date.parse(update.at) > Date.parse(entry.since);
-  if (!isUpdateNewer) return change(entry);
-  return [`Changed ${update.text}`, h("span.empty", " · ", ago(update.at))];
+function lastChange(group) {
+  const configuration = change(group, group.history?.entries[0]);
+  const update = newestUpdate(group.history);
+  if (!update) return configuration;
+  return [
+    h("p", updateLink(group, update, `Changed ${update.text}`), h("span.empty", " · ", ago(update.at))),
+    configuration && h("p", h("span.empty", "Before it: "), configuration),
+  ];
 }
 
-/** @param {Entry | undefined} entry */
-function change(entry) {
+/**
+ * @param {Group} group
+ * @param {Entry | undefined} entry
+ */
+function change(group, entry) {
   if (!entry?.changes) return null;
   return [
-    entryTitle(entry),
+    entryLink(group, entry, entryTitle(entry)),
     h("span.empty", " · ", h("code", shortId(entry)), " · ", ago(entry.since)),
   ];
 }
@@ -138,14 +156,21 @@ function change(entry) {
  * @param {FleetNode[]} nodes
  * @param {(reason: string) => unknown} show
  */
-function reasons(nodes, show) {
-  const all = [...new Set(nodes.map(({ reason }) => reason))];
+const reasons = (nodes, show) =>
+  causes(nodes.map(({ id, reason }) => ({ reason, nodes: [id], node_count: 1 })), show);
+
+/**
+ * Combines equal reasons, and lists the first ones.
+ * @param {Nack["reasons"]} reports
+ * @param {(reason: string) => unknown} show
+ */
+function causes(reports, show) {
+  const all = [...new Set(reports.map(({ reason }) => reason))];
   const listed = all.slice(0, MAX_LISTED).map((reason) => {
-    const ids = nodes
-      .filter((node) => node.reason === reason)
-      .map(({ id }) => id)
-      .sort();
-    const links = firstOf(ids, (node) => h("a", { href: address.link({ node }) }, node));
+    const alike = reports.filter((report) => report.reason === reason);
+    const ids = alike.flatMap(({ nodes }) => nodes).sort();
+    const total = alike.reduce((sum, { node_count }) => sum + node_count, 0);
+    const links = firstOf(ids, (node) => h("a", { href: address.link({ node }) }, node), total);
     return [h("blockquote", show(reason)), h("p.empty", "On ", links)];
   });
   return [
@@ -158,55 +183,74 @@ function reasons(nodes, show) {
  * @template T
  * @param {T[]} items
  * @param {(item: T) => unknown} show
+ * @param {number} [total] Also counts the items that the list leaves out.
  */
-const firstOf = (items, show) => [
+const firstOf = (items, show, total = items.length) => [
   items.slice(0, MAX_LISTED).map((item, index) => [index > 0 && ", ", show(item)]),
-  items.length > MAX_LISTED && ` and ${number(items.length - MAX_LISTED)} more`,
+  total > MAX_LISTED && ` and ${number(total - MAX_LISTED)} more`,
 ];
 
 /**
+ * One card for each NACK that the server has traced.
  * @param {Group} group
- * @param {FleetNode[]} nodes
+ * @param {FleetNode[]} nodes The NACKing ones.
  */
-function nackCard(group, nodes) {
-  const resources = group.nack.suspects
-    .flat()
-    .map(({ type, name }) => [`${type} `, h("b", name)]);
-  const head = {
-    tone: "bad",
-    title: `${share(group, nodes)} rejected an update (NACK)`,
-    start: nodes[0].since,
-    effect:
-      "Requests may be failing, because Envoy can still apply the update's removals and valid resources. " +
-      "A node keeps an earlier version of a rejected resource only if it had one, and only until that node restarts.",
-  };
-  return card(head, {
-    Cause: reasons(nodes, (reason) => {
-      const [context, cause] = splitNack(reason);
-      const full = { path: reason, isOpen: false, title: "Full message", content: () => reason };
-      return [breakable(context), h("b", breakable(cause)), isShortened(reason) && fold(full)];
-    }),
-    Resource: resources.length > 0 && firstOf(resources, (resource) => resource),
-    "Changed in": change(group.nack.change),
-    "Next step": [
-      h("p", "Correct the resource in the source, or revert the change there."),
-      undo(group),
-      retry(group, nodes),
-      checkStep(group),
-    ],
+function nackCards(group, nodes) {
+  if (nodes.length === 0) return [];
+  const nacks = group.history?.nacks ?? [];
+  if (nacks.length > 0) return nacks.map((nack) => nackCard(group, nack));
+  // The nodes can be on a replica that has not reported the details.
+  const head = nackHead(group, nodes.length, nodes[0].since);
+  return [card(head, { Cause: reasons(nodes, nackMessage), "Next step": [h("p", CORRECT), checkStep(group)] })];
+}
+
+/**
+ * @param {Group} group
+ * @param {number} nodes
+ * @param {string} start
+ */
+const nackHead = (group, nodes, start) => ({
+  tone: "bad",
+  title: `${share(group, nodes)} rejected an update (NACK)`,
+  start,
+  effect:
+    "Requests may be failing, because Envoy can still apply the update's removals and valid resources. " +
+    "A node keeps an earlier version of a rejected resource only if it had one, and only until that node restarts.",
+});
+
+/** @param {string} reason */
+function nackMessage(reason) {
+  const [context, cause] = splitNack(reason);
+  const full = { path: reason, isOpen: false, title: "Full message", content: () => reason };
+  return [breakable(context), h("b", breakable(cause)), isShortened(reason) && fold(full)];
+}
+
+/**
+ * @param {Group} group
+ * @param {Nack} nack
+ */
+function nackCard(group, nack) {
+  const { type, resources, later_changes } = nack;
+  const entry = nackedEntry(group.history, nack);
+  const messages = nack.reasons.map((report) => ({ ...report, reason: tidyNack(report.reason) }));
+  const later = `Edited again in ${count(later_changes, "later change")}, which can have a fault too.`;
+  return card(nackHead(group, nack.node_count, nack.since), {
+    Cause: causes(messages, nackMessage),
+    Resource: resources.length > 0 && firstOf(resources, (name) => [`${type} `, h("b", name)]),
+    "Changed in": entry && [change(group, entry), later_changes > 0 && h("p.empty", later)],
+    "Next step": [h("p", CORRECT), undo(group, nack), retry(group, nack), checkStep(group)],
   });
 }
 
 /**
  * The step after a fix on the nodes, such as a port that is free again.
  * @param {Group} group
- * @param {FleetNode[]} nodes
+ * @param {Nack} nack
  */
-function retry({ name, nack: { types } }, nodes) {
-  if (types.length === 0) return null;
+function retry({ name }, { type, reasons }) {
   const condition = "If you fixed the cause on the nodes instead";
-  if (types.some(canResend)) return step(`${condition}, retry:`, action("resend-nacked", {}, name));
-  if (nodes.every(({ reason }) => hasSecretFiles(reason)))
+  if (canResend(type)) return step(`${condition}, retry:`, action("resend-nacked", {}, name));
+  if (reasons.every(({ reason }) => hasSecretFiles(reason)))
     return h("p.empty", `${condition}, check their /certs. Envoy 1.37 or newer loads a secret's files when they arrive.`);
   return h("p.empty", `${condition}, change the resource's content anyway. Envoy does not load the same bytes twice.`);
 }
@@ -214,13 +258,14 @@ function retry({ name, nack: { types } }, nodes) {
 /**
  * The rollback that ends a NACK, if one is known.
  * @param {Group} group
+ * @param {Nack} nack
  */
-function undo({ name, history, nack: { accepted, change } }) {
+function undo({ name, history }, { accepted, changed_in }) {
   if (!history?.steered) return noTokenHint();
   if (accepted)
-    return rollbackStep("To return to the last accepted configuration now:", shortId(accepted), name);
+    return rollbackStep("To return to the configuration before that change now:", shortId({ id: accepted }), name);
   return (
-    change &&
+    changed_in &&
     h("p.empty", "To roll back, select a configuration from before that change below.")
   );
 }
@@ -256,6 +301,7 @@ function problemCard(group, problem) {
   const reason = withShortIds(problem.reason, group.history);
   return card(head, {
     Cause: parts?.length ? h("ul", parts.map(quarantined)) : [reason, ...others].map(quote),
+    "Last change": failsRequests(problem) && lastChange(group),
     Deletion: deletion !== null && h("code", deletion),
     "Next step": [h("p", problem.next_step), commands, checkStep(group)],
   });
@@ -294,7 +340,7 @@ function rollbackCard(group, problem) {
   const rows = {
     Cause: cause,
     [needsRelease ? "Held back" : "Rolled back"]: newer.length > 0 && [
-      newer.slice(0, MAX_LISTED).map((entry) => h("p", change(entry))),
+      newer.slice(0, MAX_LISTED).map((entry) => h("p", change(group, entry))),
       newer.length > MAX_LISTED && h("p.empty", count(newer.length - MAX_LISTED, "earlier change")),
     ],
     "Next step": [
@@ -369,27 +415,30 @@ function nodesCard(group, nodes, title) {
 function rolloutCard(group, rollout) {
   const canaries = group.history?.entries.find((entry) => entry.on_canaries)?.nodes;
   const head = {
-    tone: "busy",
+    tone: rollout.warning ? "warn" : "busy",
     title: `Rolling out: step ${rollout.step} of ${rollout.steps}`,
     effect:
       canaries &&
       `${count(canaries.acked, "node")} accepted the change so far, and ${canaries.nacking || "none"} rejected it.`,
   };
   return card(head, {
-    Change: change(group.history?.entries[0]),
+    Change: change(group, group.history?.entries[0]),
     Progress: steps(rollout, group.nodes),
     "Next step": [
-      h("p", "Wait. The rollout continues by itself, and rolls back if a step fails."),
+      rollout.warning
+        ? h("p", h("strong", rollout.warning), " Revert the change in the source, or cancel the rollout.")
+        : h("p", "Wait. The rollout continues by itself, and rolls back if a step fails."),
       step("To undo it until the source changes again:", action("cancel-rollout", {}, group.name)),
-      step("To skip the remaining steps:", action("complete-rollout", {}, group.name)),
+      !rollout.warning && step("To skip the remaining steps:", action("complete-rollout", {}, group.name)),
+      rollout.warning && noTokenHint(),
     ],
   });
 }
 
 /** @param {Group} group */
 function calmCard(group) {
-  const { name, nodes, disconnected, isComplete } = group;
-  const rows = { "Last change": lastChange(group) };
+  const { name, nodes, disconnected, isComplete, knownSince } = group;
+  const rows = { "Last change": lastChange(group), "Known nodes": knownSince && unknownNodes(knownSince) };
   if (nodes.length === 0 && isComplete) {
     if (disconnected.length > 0)
       return nodesCard(group, disconnected, "All nodes have disconnected");
@@ -400,7 +449,7 @@ function calmCard(group) {
   }
   const updating = nodes.filter(({ state }) => state === "updating");
   if (updating.length > 0) {
-    const title = `${share(group, updating)} updating`;
+    const title = `${share(group, updating.length)} updating`;
     return card(
       { tone: "busy", title },
       { ...rows, "Next step": "Wait. An update can take some seconds." },
@@ -413,18 +462,19 @@ function calmCard(group) {
     const title = isRollback ? "A rollback is in effect" : "Rolling out";
     return card({ tone: "busy", title }, { ...rows, Nodes: reasons(assigned, breakable) });
   }
-  const noun = disconnected.length > 0 ? "connected node" : "node";
+  const noun = disconnected.length > 0 || knownSince ? "connected node" : "node";
   const all = nodes.length === 1 ? `The only ${noun} has` : `All ${count(nodes.length, noun)} have`;
   const head = isComplete
-    ? { tone: "good", title: "Up to date", effect: `${all} accepted the newest configuration.` }
+    ? { tone: knownSince ? "plain" : "good", title: "Up to date", effect: `${all} accepted the newest configuration.` }
     : {
         tone: "plain",
         title: "No known problem",
         effect: "The fleet's list leaves out some nodes.",
       };
+  const check = knownSince ? "Check that you run no more proxies than these." : "Nothing to do.";
   const advice = group.hasAdvisories
     ? "Review the settings without effect, which are listed below."
-    : "Nothing to do. If requests fail anyway, review the changes below.";
+    : `${check} If requests fail anyway, review the changes below.`;
   const absent = disconnected.length > 0 && [
     firstOf(disconnected, ({ id }) => h("a", { href: address.link({ node: id }) }, id)),
     ". A proxy that still runs gets no change until it reconnects.",

@@ -28,6 +28,7 @@ export function showSteering(nodes) {
       h("b", `Rollout in step ${rollout.step} of ${rollout.steps}`),
       `${number(rollout.acked)} ACKed, ${number(rollout.nacked)} NACKed, ${number(rollout.waiting)} waiting${extent}`,
       start && ["; for ", since(start)],
+      rollout.warning && h("p.nacking", rollout.warning, " The group's page shows how to stop it."),
       steps(rollout, placed.filter(isMember)),
     );
   const members = ({ groups: total, names }) => {

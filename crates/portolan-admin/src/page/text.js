@@ -79,6 +79,13 @@ export function since(iso) {
 /** "4 min ago". */
 export const ago = (iso) => iso && h("span.ago", since(iso), " ago");
 
+/** The caveat of a control plane that started at `iso`. */
+export const unknownNodes = (iso) => [
+  "The control plane started ",
+  ago(iso),
+  ", and only knows the nodes that have connected since. A proxy that hangs or cannot reconnect is not listed.",
+];
+
 /** The time that remains until `iso`. `updateTimes` keeps it current. */
 export const remaining = (iso) =>
   h("time.remaining", { datetime: iso, title: iso }, duration(Date.parse(iso) - clock.now()));

@@ -2,16 +2,16 @@
 
 import * as address from "./address.js";
 import { noTokenHint, rollbackStep } from "./commands.js";
-import { differencePath, showDifference } from "./difference.js";
+import { differencePath, showDifference, showUpdate } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, shortId, withShortIds } from "./history.js";
+import { entryTitle, nackedEntry, newestUpdate, shortId, withShortIds } from "./history.js";
 import { isDenial } from "./problems.js";
 import { ago, badge, capitalize, count, number, plainCancellation } from "./text.js";
 
-/** @import { Entry, History } from "./history.js" */
+/** @import { Entry, History, Update } from "./history.js" */
 /** @import { Group } from "./status_cards.js" */
-/** @typedef {{ at: string, text: string }} Happening */
+/** @typedef {{ at: string, text: unknown }} Happening */
 
 /** A configuration lists the events until the next one. If there are more than these, all but the newest are folded. */
 const MAX_EVENTS = 2;
@@ -19,6 +19,7 @@ const MAX_EVENTS = 2;
 /**
  * @param {Group} group
  * @param {Record<string, string>} current The address. `newer` and `at` select an entry, and `older` the one to compare it with.
+ *   `update` selects a change of endpoints or secrets instead.
  */
 export function timeline(group, current) {
   const { history } = group;
@@ -28,17 +29,24 @@ export function timeline(group, current) {
   const urgent = denial ? null : (suspectOf(group) ?? entries[0]);
   const preselected = current.older ? entries[0] : urgent;
   const named = entries.filter(({ id }) => id === current.newer);
-  const selected = named.find(({ since }) => since === current.at) ?? named[0] ?? preselected;
-  const updates = history.updates.map(({ at, text }) => ({ at, text: `changed ${text}` }));
-  const events = [...(group.steering?.events ?? []), ...updates]
-    .map(({ at, text }) => ({ at, text: capitalize(withShortIds(plainCancellation(text), history)) }))
-    .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+  const update = selectedUpdate(group, history, current);
+  const selected = update ? undefined : (named.find(({ since }) => since === current.at) ?? named[0] ?? preselected);
+  const decisions = (group.steering?.events ?? []).map(({ at, text }) => ({
+    at,
+    text: capitalize(withShortIds(plainCancellation(text), history)),
+  }));
+  const updates = history.updates.map((each) => ({
+    at: each.at,
+    text: updateLink(group, each, `Changed ${each.text}`, each === update),
+  }));
+  const events = [...decisions, ...updates].sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+  const accepted = history.nacks?.map((nack) => nack.accepted) ?? [];
   const rows = entries.map((entry, position) => {
     const below = entries[position + 1];
     const followsGap = below && entry.replaced && entry.replaced !== below.id;
     const later = events.filter(({ at }) => Date.parse(at) >= Date.parse(entry.since));
     return [
-      entryRow(entry, statusOf(entry, group.nack.accepted), entry === selected, current),
+      entryRow(entry, statusOf(entry, accepted), entry === selected, current),
       eventRows(events.splice(0, later.length), entry.since),
       entry === selected && details(group, history, entry, current.older),
       followsGap && h("div.events", h("p.event", "Changes between these entries are not stored")),
@@ -51,6 +59,7 @@ export function timeline(group, current) {
     h(
       "div.timeline.panel",
       denial && deniedRow(denial.since, selected === null, current),
+      update && updateDetails(group, update),
       rows,
       eventRows(events, "oldest"),
     ),
@@ -60,10 +69,76 @@ export function timeline(group, current) {
 }
 
 /**
- * The change because of which nodes NACK the newest configuration.
+ * The newest change because of which nodes NACK the newest configuration.
  * @param {Group} group
  */
-const suspectOf = ({ history, nack }) => (history?.entries[0].nodes.nacking ? nack.change : undefined);
+function suspectOf({ history }) {
+  if (!history?.entries[0].nodes.nacking) return undefined;
+  return history.nacks?.map((nack) => nackedEntry(history, nack)).find(Boolean);
+}
+
+/**
+ * The update in the address. Without a selection, the last change is open, unless the cards are about a configuration.
+ * @param {Group} group
+ * @param {History} history
+ * @param {Record<string, string>} current
+ */
+function selectedUpdate(group, history, current) {
+  if (current.update) return history.updates.find(({ publication }) => String(publication) === current.update);
+  const isSteering = group.steering?.rollout || group.steering?.rollback;
+  if (current.newer || current.older || isSteering || suspectOf(group) || group.problems.some(isDenial))
+    return undefined;
+  const newest = newestUpdate(history);
+  return newest && publicationBefore(group, newest) ? newest : undefined;
+}
+
+/**
+ * `undefined` unless both publications are stored.
+ * @param {Group} group
+ * @param {Update} update
+ */
+function publicationBefore({ publications }, { publication }) {
+  const position = publications.indexOf(publication);
+  return position < 0 ? undefined : publications[position + 1];
+}
+
+/**
+ * A link that opens the difference of an update, or only the text if that is no longer stored.
+ * @param {Group} group
+ * @param {Update} update
+ * @param {string} text
+ */
+export function updateLink(group, update, text, isSelected = false) {
+  if (!publicationBefore(group, update)) return text;
+  const href = address.link({ view: "group", name: group.name, update: String(update.publication) });
+  return h("a", { href, "aria-current": isSelected && "true" }, text);
+}
+
+/**
+ * A link that opens the difference of an entry.
+ * @param {Group} group
+ * @param {Entry} entry
+ * @param {string} text
+ */
+export const entryLink = ({ name }, { id, since }, text) =>
+  h("a", { href: address.link({ view: "group", name, newer: id, at: since }) }, text);
+
+/**
+ * @param {Group} group
+ * @param {Update} update
+ */
+function updateDetails(group, update) {
+  const before = publicationBefore(group, update);
+  return h(
+    "div.selection",
+    { "data-key": `update ${update.publication}` },
+    h("header", h("h3", `Changes in publication ${update.publication}`), h("span.empty", ago(update.at))),
+    before
+      ? showUpdate(group.name, before, update.publication)
+      : h("p.empty", "The publication before it is no longer stored."),
+    h("p.step", "To undo this change, revert it in the source. A rollback does not restore endpoints or secrets."),
+  );
+}
 
 /**
  * A configuration can have several entries, which differ in their times.
@@ -73,7 +148,7 @@ const suspectOf = ({ history, nack }) => (history?.entries[0].nodes.nacking ? na
  */
 const selector = ({ id, since }, isSelected, current) => ({
   "data-key": `${id} ${since}`,
-  href: address.link({ ...current, newer: id, at: since, older: "" }),
+  href: address.link({ ...current, newer: id, at: since, older: "", update: "" }),
   "aria-current": isSelected && "true",
 });
 
@@ -101,7 +176,7 @@ function entryRow(entry, [tone, text], isSelected, current) {
 /**
  * The tone and the text of an entry's badge.
  * @param {Entry} entry
- * @param {Entry | undefined} accepted
+ * @param {(string | null)[]} accepted The IDs of the configurations before the present NACKs.
  */
 function statusOf(entry, accepted) {
   if (entry.nodes.nacking > 0) return ["bad", "NACKed"];
@@ -110,7 +185,7 @@ function statusOf(entry, accepted) {
   if (entry.denied && entry.nodes.assigned === 0) return ["warn", "Rolled back"];
   if (entry.overtaken || entry.nodes.assigned > 0) return ["warn", "Still on some nodes"];
   if (entry.model) return ["warn", "Held back"];
-  if (entry === accepted && entry.reached === "all") return ["good", "Last accepted"];
+  if (accepted.includes(entry.id) && !entry.repeated && entry.reached === "all") return ["good", "Last accepted"];
   if (entry.was_nacked) return ["plain", "Was NACKed"];
   if (entry.reached === "none") return ["plain", "Never ACKed"];
   return ["plain", entry.reached === "some" ? "Reached some nodes" : "Earlier"];
@@ -180,9 +255,7 @@ function eventRows(events, key) {
 function details(group, history, to, older) {
   const others = history.entries.filter(({ id, repeated }) => id !== to.id && !repeated);
   const chosen = others.find(({ id }) => id === older);
-  // Several changes can wait behind a rollout, and the canaries get them together.
-  const served = to.on_canaries ? others.find((entry) => entry.served) : undefined;
-  const from = chosen ?? served ?? others.find(({ id }) => id === to.replaced);
+  const from = chosen ?? others.find(({ id }) => id === (to.base?.id ?? to.replaced));
   // A configuration is stored with the endpoints and secrets of its newest entry, which an earlier change did not have.
   const hasReturned = from && history.entries.indexOf(from) < history.entries.indexOf(to);
   const showsUpdates = !to.repeated && !hasReturned;
@@ -201,6 +274,9 @@ function details(group, history, to, older) {
       h("h3", "Changes in ", h("code", shortId(to))),
       others.length > 0 && h("label", "Compared with ", menu),
     ),
+    from &&
+      from.id === to.base?.id &&
+      h("p.empty", "The nodes ran ", h("code", shortId(from)), " before, so this includes the changes in between."),
     from
       ? showDifference(differencePath(group.name, from.id, to.id), showsUpdates)
       : h("p.empty", "The configuration before it is not stored."),

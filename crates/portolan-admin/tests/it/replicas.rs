@@ -240,3 +240,31 @@ async fn the_history_counts_the_nacks_of_all_replicas_except_those_of_endpoints(
     let expected = json!({ "assigned": 2, "acked": 1, "nacking": 1 });
     assert_eq!(history["entries"][0]["nodes"], expected);
 }
+
+#[tokio::test]
+async fn the_nack_of_a_new_node_on_another_replica_is_traced_to_an_older_change() {
+    let replicas = Replicas::default();
+    let (a, b) = (replicas.start("a").await, replicas.start("b").await);
+    for names in [&["web"][..], &["web", "odd"], &["web", "odd", "later"]] {
+        for bed in [&a, &b] {
+            let clusters = names.iter().map(|name| build::eds_cluster(*name));
+            bed.publish("edge", clusters.map(|cluster| cluster.to_resource()));
+        }
+    }
+    // Times have a resolution of milliseconds.
+    tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+    let mut client = connect(&b.xds, "new", "edge").await;
+    client.subscribe(&CLUSTER, &["*"]);
+    let response = client.next().await.unwrap();
+    client.nack(
+        &response,
+        "Error adding/updating cluster(s) odd: unknown extension",
+    );
+
+    let has_nack = |history: &Value| history["nacks"][0]["resources"] == json!(["odd"]);
+    let history = a.json_when("/api/v1/groups/edge/history", has_nack).await;
+    let nack = &history["nacks"][0];
+    assert_eq!(nack["reasons"][0]["nodes"], json!(["new"]));
+    assert_eq!(nack["changed_in"]["id"], history["entries"][1]["id"]);
+    assert_eq!(nack["accepted"], Value::Null);
+}

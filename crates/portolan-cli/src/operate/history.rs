@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 
-use portolan::admin::api::{ChangeCounts, ConfigurationJson, HistoryJson, Reach, SteeredGroupJson};
+use portolan::admin::api::{
+    ChangeCounts, ConfigurationJson, HistoryJson, NackJson, Reach, SteeredGroupJson,
+};
 use serde_json::json;
 
 use super::Exit;
@@ -34,7 +36,7 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
             entry.label.clone().unwrap_or_default(),
             humantime::format_rfc3339_millis(entry.since).to_string(),
             age(entry.since, now),
-            changes(entry.changes.unwrap_or_default()),
+            changes_for_nodes(entry),
             state(entry, &history),
         ]
     });
@@ -42,6 +44,9 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
         ["CONFIGURATION", "LABEL", "SINCE", "AGE", "CHANGES", "STATE"],
         entries,
     );
+    for nack in &history.nacks {
+        describe_nack(nack, &mut lines);
+    }
     for replica in &history.uncounted_replicas {
         lines.add(format_args!("Replica {replica} did not report its nodes."));
     }
@@ -92,6 +97,39 @@ fn of_source(entries: &[ConfigurationJson]) -> &[ConfigurationJson] {
             others
         }
         _ => entries,
+    }
+}
+
+fn describe_nack(nack: &NackJson, lines: &mut Lines) {
+    let nodes = count(nack.node_count as u64, "node");
+    let mut line = format!("NACKed by {nodes}: {}", nack.type_name);
+    if let Some(first) = nack.resources.first() {
+        line += &format!(" {first}");
+    }
+    if nack.resources.len() > 1 {
+        line += &format!(" and {} more", nack.resources.len() - 1);
+    }
+    if let Some(change) = nack.changed_in {
+        line += &format!(", changed in {}", change.id);
+    }
+    if nack.later_changes > 0 {
+        line += &format!(" and {}", count(nack.later_changes as u64, "later change"));
+    }
+    if let Some(accepted) = nack.accepted {
+        line += &format!("; the nodes ran {accepted} before");
+    }
+    lines.gap();
+    lines.add(line);
+    if let Some(first) = nack.reasons.first() {
+        lines.add(format_args!("  {}", first.reason));
+    }
+}
+
+/// Compared with the configuration that the nodes ran before.
+fn changes_for_nodes(entry: &ConfigurationJson) -> String {
+    match &entry.base {
+        Some(base) => format!("{} since {}", changes(base.changes), base.id),
+        None => changes(entry.changes.unwrap_or_default()),
     }
 }
 

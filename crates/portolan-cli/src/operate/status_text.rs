@@ -45,6 +45,13 @@ pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, remote: &
         }
     }
     describe_left_behind(&status.fleet.nodes, &mut lines);
+    if let Some(start) = status.fleet.known_since.as_deref().and_then(parse_time) {
+        lines.gap();
+        lines.add(format_args!(
+            "The control plane started {} ago, and only knows the nodes that have connected since.",
+            age(start, now)
+        ));
+    }
     lines.notes(&status.fleet.notes, now);
     describe_nodes(status, max, now, &mut lines);
     describe_types(&status.types, now, &mut lines);
@@ -128,6 +135,17 @@ fn describe_changes(status: &FleetOverview, max: usize, now: SystemTime, lines: 
         ]
     });
     lines.table(["ROLLOUT IN", "TO", "STEP", "CANARIES"], rollouts);
+    for rollout in status.rollouts.iter().take(max) {
+        let (names, stage) = match rollout {
+            ListedRollout::Own { rollout, names, .. } => (&names[..], &rollout.stage),
+            ListedRollout::Shared(shared) => (&shared.names[..], &shared.stage),
+        };
+        if let (Some(group), Some(warning)) = (names.first(), &stage.warning) {
+            lines.gap();
+            lines.add(format_args!("Warning for {group}: {warning}"));
+            lines.add("  To stop it, run `portolan cancel-rollout` for the group.");
+        }
+    }
     let mut groups: Vec<_> = status.groups.iter().collect();
     groups.sort_by_key(|group| Reverse(&group.configured_at));
     let rows = groups.iter().take(max).map(|group| {
