@@ -7,7 +7,7 @@ use crate::findings::some_of;
 use crate::folders::{Folders, GroupVerdict, Settling};
 use crate::terminal::escape;
 
-/// `error` is the first error of the files. `None` if all nodes get the current files.
+/// `error` is a clause on the errors of the files. `None` if all nodes get the current files.
 pub(super) fn withheld(
     folders: &Folders,
     settling: &Settling,
@@ -20,10 +20,10 @@ pub(super) fn withheld(
     match &invalid[..] {
         [] => {}
         [None, ..] => reasons.push(format!(
-            "the files have errors, so clients keep the previous resources; the first is {error}"
+            "the files have errors, so clients keep the previous resources; {error}"
         )),
         names => reasons.push(format!(
-            "only the clients of the folders {} keep the previous resources, because of errors; the first is {error}",
+            "only the clients of the folders {} keep the previous resources, because of errors; {error}",
             some_of(names.iter().flatten(), names.len())
         )),
     }
