@@ -19,7 +19,7 @@ use super::client_state::Status;
 use super::context::Context;
 use super::former_users::{FormerUsers, Usage};
 use super::known_clusters::KnownClusters;
-use super::plan::{Plan, RemovalDetails};
+use super::plan::{Key, Plan, RemovalDetails};
 use super::reconnect::clocks::{PreviousClocks, RemovalClock};
 use super::used_clusters::{KeptOfType, used_removed_clusters};
 use crate::{RemovalDelay, RemovalDelayEnd};
@@ -293,18 +293,19 @@ impl<'a> KeptReferrers<'a> {
         }
     }
 
-    /// Adds the previous versions of these referrers.
+    /// Adds the previous versions of these referrers, without the references for which `is_deleted` holds.
     pub(super) fn add(
         &mut self,
         cx: &Context<'_>,
         clusters: &TypeChange<'_>,
         kept: &[KeptOfType<'_>],
+        is_deleted: impl Fn(&Key, &Name) -> bool,
     ) {
         for KeptOfType { change, names } in kept {
             self.has_unknown_references |= names.iter().any(|name| change.from.is_pending(name));
         }
         self.clusters
-            .append(&mut used_removed_clusters(cx, clusters, kept));
+            .append(&mut used_removed_clusters(cx, clusters, kept, is_deleted));
     }
 
     fn may_refer_to(&self, cluster: &Name) -> bool {

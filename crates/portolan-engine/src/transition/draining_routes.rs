@@ -3,7 +3,7 @@
 //! Suppose a listener changes from the route configuration `old` to `new`, and the publication removes `old`. The connections of the
 //! replaced listener use `old` until they have drained, and Envoy stays subscribed to it for as long (its connection managers share the
 //! `RdsRouteConfigSubscription`). `old` therefore remains permitted, with its virtual hosts and clusters, until Envoy unsubscribes or
-//! the time limit ends.
+//! the time limit ends. The clusters of [deleted routes](super::deleted_backends) leave earlier.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -61,6 +61,18 @@ impl DrainingRoutes {
                 );
             }
         }
+    }
+
+    /// The route configuration that is this resource or has this discovered host, if no permitted listener refers to it.
+    pub(super) fn draining_owner(&self, cx: &Context<'_>, (url, name): &Key) -> Option<Key> {
+        let route_type = cx.route_type()?;
+        let routes = self.routes.get(route_type)?;
+        let mut owners = alloc::vec![name.as_str()];
+        if url != route_type {
+            owners = name.match_indices('/').map(|(at, _)| &name[..at]).collect();
+        }
+        let (owner, since) = owners.iter().find_map(|name| routes.get_key_value(*name))?;
+        since.map(|_| (route_type.clone(), owner.clone()))
     }
 
     /// Ends all delays.

@@ -226,6 +226,12 @@ impl FormerUsers {
         self.add_up(cx, Some(key), Usage::default()).is_nacked
     }
 
+    /// Whether the client has ACKed each change that dropped a reference to the resource.
+    pub(super) fn has_acked_all(&self, cx: &Context<'_>, key: Key) -> bool {
+        let usage = self.add_up(cx, Some(key), Usage::default());
+        !usage.is_nacked && usage.unanswered.is_none()
+    }
+
     fn add_up(&self, cx: &Context<'_>, target: Option<Key>, mut usage: Usage) -> Usage {
         if self.users.is_empty() {
             // The bound of the search would be allocated.

@@ -11,6 +11,7 @@ use portolan_core::{Name, TypeUrl};
 
 use super::changes::TypeChange;
 use super::context::Context;
+use super::plan::Key;
 
 /// The referrers of one type that keep their previous state.
 pub(super) struct KeptOfType<'a> {
@@ -25,11 +26,13 @@ impl KeptOfType<'_> {
     }
 }
 
-/// The removed clusters to which the previous versions of the `kept` referrers lead.
+/// The removed clusters to which the previous versions of the `kept` referrers lead. A reference does not count if `is_deleted` holds
+/// for its referrer and its cluster.
 pub(super) fn used_removed_clusters(
     cx: &Context<'_>,
     clusters: &TypeChange<'_>,
     kept: &[KeptOfType<'_>],
+    is_deleted: impl Fn(&Key, &Name) -> bool,
 ) -> BTreeSet<Name> {
     if kept.is_empty() {
         return BTreeSet::new();
@@ -37,7 +40,9 @@ pub(super) fn used_removed_clusters(
     let mut named_directly = Vec::new();
     for of_type in kept {
         for_each_dropped_cluster(cx, of_type.change, |referrer, cluster| {
-            if of_type.names.binary_search(referrer).is_ok() {
+            if of_type.names.binary_search(referrer).is_ok()
+                && !is_deleted(&of_type.change.key(referrer), cluster)
+            {
                 named_directly.push(cluster.clone());
             }
         });
@@ -196,7 +201,7 @@ mod tests {
                 names,
             }];
             assert_eq!(
-                used_removed_clusters(cx, &clusters, &kept),
+                used_removed_clusters(cx, &clusters, &kept, |_, _| false),
                 expected,
                 "seed {seed}"
             );

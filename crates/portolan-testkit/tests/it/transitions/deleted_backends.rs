@@ -126,7 +126,7 @@ fn the_cluster_of_a_deleted_tcp_proxy_stays_for_the_grace_period() {
 }
 
 #[test]
-fn the_cluster_of_a_draining_route_configuration_stays_for_the_drain_time() {
+fn the_cluster_of_a_deleted_chain_and_its_route_configuration_stays_for_the_grace_period() {
     let other = routes("r2", &[("/", "web")]);
     let before = vec![
         listener(&[("a", rds("r1")), ("b", rds("r2"))]),
@@ -134,7 +134,7 @@ fn the_cluster_of_a_draining_route_configuration_stays_for_the_drain_time() {
         other.clone(),
     ];
     let after = vec![listener(&[("b", rds("r2"))]), other];
-    expect_stay(&[before, after], DRAIN_TIME);
+    expect_stay(&[before, after], GRACE_PERIOD);
 }
 
 #[test]
