@@ -1,4 +1,4 @@
-//! Remembers which clusters the draining connections of replaced listeners reach only through deleted inline routes and TCP proxies.
+//! Remembers which clusters the draining connections of replaced listeners reach only through deleted routes and TCP proxies.
 //!
 //! Such a cluster is removed after the grace period, or an open connection would reach a deleted backend for the whole drain time.
 //! Several versions of a listener can drain together, so one change does not decide that:
