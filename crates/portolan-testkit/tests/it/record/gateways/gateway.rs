@@ -173,6 +173,22 @@ impl Gateway {
         }
     }
 
+    /// The clusters of the routes that these tenants had, and that have been deleted instead of moved. Filters and mirrors do not count.
+    pub(super) fn clusters_of_deleted_routes(&self, former: &[Tenant]) -> Vec<usize> {
+        let mut clusters = Vec::new();
+        for old in former {
+            let new = self.tenants.iter().find(|new| new.id == old.id);
+            if new.is_none_or(|new| new.path.is_none()) {
+                clusters.extend(old.path);
+            }
+            if new.is_none() {
+                clusters.push(old.cluster);
+                clusters.extend(old.canary.map(|(canary, _)| canary));
+            }
+        }
+        clusters
+    }
+
     fn edit_tenant(&mut self, position: usize, edit: TenantEdit) {
         let mut tenant = self.tenants[position];
         match edit {

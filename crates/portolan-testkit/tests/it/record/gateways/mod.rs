@@ -11,6 +11,7 @@ mod proxy;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use portolan_core::well_known::CLUSTER;
 use portolan_core::{Node, Resource, Snapshot};
 use portolan_engine::{Event, SessionConfig, Transitions};
 use portolan_testkit::{EnvoyMux, Pair, Setup, TestSource};
@@ -162,6 +163,7 @@ impl Fleet {
     }
 
     fn publish(&mut self, edits: &[Edit]) {
+        let former_tenants = self.gateway.tenants.clone();
         for edit in edits {
             self.gateway.apply(*edit);
         }
@@ -175,7 +177,14 @@ impl Fleet {
                 .insert(Resource::builder(url, name, message.bytes))
                 .expect("names differ");
         }
-        self.source.publish(builder.build());
+        let snapshot = builder.build();
+        let deleted = self.gateway.clusters_of_deleted_routes(&former_tenants);
+        for pair in &mut self.proxies {
+            let backends = &mut pair.client.deleted_backends;
+            backends.extend(deleted.iter().map(|position| format!("c{position}").into()));
+            backends.retain(|name| snapshot.lookup(&CLUSTER, name).present().is_none());
+        }
+        self.source.publish(snapshot);
     }
 
     fn advance(&mut self, links: [Link; 2], time: Duration) {

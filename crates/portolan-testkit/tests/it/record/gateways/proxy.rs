@@ -1,6 +1,6 @@
 //! The simulated Envoy of a gateway.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use portolan_core::internal::protobuf;
@@ -26,6 +26,8 @@ pub(super) struct Proxy {
     words_of_hosts: BTreeMap<Vec<u8>, String>,
     /// The rest of a request that is sent name by name.
     unsubscribing: VecDeque<DeltaRequest>,
+    /// The clusters that have left the model together with their routes. A request for such a route is meant to fail.
+    pub(super) deleted_backends: BTreeSet<Name>,
     /// A sum over all references, until `counted_until`. Envoy has not changed since that time.
     pub(super) failed: Duration,
     counted_until: Duration,
@@ -40,6 +42,7 @@ impl Proxy {
             words: BTreeMap::new(),
             words_of_hosts: BTreeMap::new(),
             unsubscribing: VecDeque::new(),
+            deleted_backends: BTreeSet::new(),
             failed: Duration::ZERO,
             counted_until: Duration::ZERO,
         }
@@ -77,7 +80,10 @@ impl Proxy {
         referrers.extend(self.envoy.listeners());
         referrers.extend(self.envoy.routes());
         let needed = referrers.iter().flat_map(|(_, words)| values(words, "to"));
-        let failing = needed.filter(|name| !self.works(&clusters, name)).count();
+        let is_deleted =
+            |name: &str| self.deleted_backends.contains(name) && !clusters.contains_key(name);
+        let failing = needed.filter(|name| !is_deleted(name) && !self.works(&clusters, name));
+        let failing = failing.count();
         self.failed += time * (failing + self.envoy.missing().len()) as u32;
     }
 
