@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use portolan_core::GroupKey;
 
 use crate::tracked::Tables;
@@ -19,8 +21,13 @@ impl<G: GroupKey> Publisher<Tables, G> {
         &self,
         edit: impl FnOnce(&mut Tables),
     ) -> Result<Reports<G>, PublishError<G>> {
-        let revision = self.queue_edit(Change::config().awaited(), edit)?;
-        self.reports_since(revision).await
+        let mut versions = None;
+        let revision = self.queue_edit(Change::config().awaited(), |tables| {
+            let before = tables.clone();
+            edit(tables);
+            versions = Some([before, tables.clone()]);
+        })?;
+        self.reports_of_edit(revision, versions).await
     }
 
     /// Like [`edit`](Self::edit), without waiting. Pass `Change::config()`, or a change that is [urgent](Change::urgent) or
@@ -48,8 +55,32 @@ impl<G: GroupKey> Publisher<Tables, G> {
         &self,
         edit: impl FnOnce(&mut Tables) -> Result<(), BoxError>,
     ) -> Result<Reports<G>, PublishError<G>> {
-        let revision = self.try_queue_edit(Change::config().awaited(), edit)?;
-        self.reports_since(revision).await
+        let mut versions = None;
+        let revision = self.try_queue_edit(Change::config().awaited(), |tables| {
+            let before = tables.clone();
+            edit(tables)?;
+            versions = Some([before, tables.clone()]);
+            Ok(())
+        })?;
+        self.reports_of_edit(revision, versions).await
+    }
+
+    /// `versions` has the model before and after the edit.
+    async fn reports_of_edit(
+        &self,
+        revision: Revision,
+        versions: Option<[Tables; 2]>,
+    ) -> Result<Reports<G>, PublishError<G>> {
+        let reports = self.flush().await?;
+        // An edit without effect may be the retry of one whose change is held. It must not report that change as published.
+        let may_be_retry = reports.iter().any(|(_, report)| report.held_edit.is_some())
+            && versions.is_some_and(|[before, after]| after.edits_since(&before).is_empty());
+        let since = if may_be_retry {
+            Revision::NONE
+        } else {
+            revision
+        };
+        reports.for_call(since, &BTreeSet::new()).into_result()
     }
 
     /// Like [`queue_edit`](Self::queue_edit), for a function that can fail.

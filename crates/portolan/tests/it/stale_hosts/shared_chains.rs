@@ -289,6 +289,8 @@ async fn a_stale_host_without_a_name_fails_the_edits_that_it_holds_and_no_others
             !waited.is_accepted() && waited.to_string().contains("is held"),
             "{waited}"
         );
+        let retried = gateway.edit(|model| edit_shared(model, |_| {}));
+        retried.await.unwrap_err();
         // The held listener also holds the hosts below it.
         gateway.edit(block("ann")).await.unwrap_err();
         // This edit runs the group's function again, and changes nothing.
