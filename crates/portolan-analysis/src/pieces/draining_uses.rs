@@ -4,14 +4,14 @@
 //!
 //! | old use | in the new version | the cluster is |
 //! |---|---|---|
-//! | a route | no changed route has its match and one of its domains | *deleted* |
+//! | a route | no changed route can match one of its paths and domains | *deleted* |
 //! | a TCP proxy | no changed chain has its name, or its address and server name | *deleted* |
 //! | a route or a TCP proxy | another one gets its requests, in any resource | *needed* |
 //! | a filter, a mirror or a log | | *needed*, because a filter can admit all clients without its service |
 //!
 //! Only changed routes count as successors, because unrelated sites each have a route `/` for the domain `*`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portolan_core::well_known::{
@@ -19,11 +19,14 @@ use portolan_core::well_known::{
 };
 use portolan_core::{Name, Reference, Resource, TypeUrl};
 
+use super::exposure::prefixes::{Mark, Prefixes};
+use super::exposure::route::Route;
 use super::forwarding::{Forwarder, Forwarding, Selection, chain_keys};
 use super::paths::Depth;
 use super::{NEW, OLD, Piece, Pieces};
 use crate::references::addresses;
 use crate::references::schema::INLINE_CHAINS;
+use crate::references::schema::routing::ROUTE_MATCH;
 use crate::wire::{self, Malformed};
 
 /// The clusters of the listeners and filter chains that one change replaces. No cluster is in both sets.
@@ -105,12 +108,16 @@ impl Pieces<'_> {
         arrived.append(&mut new.forwarding.forwarders);
         arrived.append(&mut self.routes_of_changed_hosts());
         let successors = Successors::of(&arrived);
+        let edited = EditedRoutes::of(&arrived, departed.iter().chain(&of_shared));
         // A TCP proxy gets the requests of all routes of its chain, and a route does not know its chain.
         let replaces_routes_by_proxy = departed
             .iter()
             .any(|chain| chain.clusters.is_empty() && successors.has_proxy_for(chain));
         for forwarder in departed.iter().chain(&of_shared) {
-            if replaces_routes_by_proxy || successors.has_one_for(forwarder) {
+            if replaces_routes_by_proxy
+                || successors.has_one_for(forwarder)
+                || edited.overlap_with(forwarder)
+            {
                 needed.extend(forwarder.clusters.iter().cloned());
             }
         }
@@ -301,6 +308,67 @@ impl<'a> Successors<'a> {
         old.selects == Selection::Connections
             && keys.any(|key| self.proxies.contains(key.as_slice()))
     }
+}
+
+/// The paths of the routes that have a new match or a new cluster. A move can edit its match too, as from `/api` to `/api/`.
+#[derive(Default)]
+struct EditedRoutes<'a> {
+    by_domain: BTreeMap<&'a [u8], Prefixes>,
+    /// Each wildcard domain is assumed to overlap with all domains.
+    of_wildcards: Prefixes,
+    all: Prefixes,
+}
+
+impl<'a> EditedRoutes<'a> {
+    fn of<'o>(new: &'a [Forwarder], old: impl Iterator<Item = &'o Forwarder>) -> Self {
+        // The reach of a route does not matter here.
+        const MARK: Mark = Mark { reach: 0, index: 0 };
+        // An existing broader route is no successor, even if its host or route configuration has changed.
+        let existing = BTreeSet::from_iter(old.map(|route| (&route.selects, &route.clusters)));
+        let mut edited = Self::default();
+        for route in new {
+            if existing.contains(&(&route.selects, &route.clusters)) {
+                continue;
+            }
+            for prefix in prefixes_of(route) {
+                edited.all.insert(&prefix, MARK);
+                for domain in &route.names {
+                    let prefixes = if domain.contains(&b'*') {
+                        &mut edited.of_wildcards
+                    } else {
+                        edited.by_domain.entry(domain).or_default()
+                    };
+                    prefixes.insert(&prefix, MARK);
+                }
+            }
+        }
+        edited
+    }
+
+    fn overlap_with(&self, old: &Forwarder) -> bool {
+        let mut rivals = vec![&self.of_wildcards];
+        for domain in &old.names {
+            if domain.contains(&b'*') {
+                rivals.push(&self.all);
+            } else {
+                rivals.extend(self.by_domain.get(domain.as_slice()));
+            }
+        }
+        prefixes_of(old).iter().any(|prefix| {
+            let mut rivals = rivals.iter();
+            rivals.any(|paths| paths.greatest_overlapping(prefix).is_some())
+        })
+    }
+}
+
+/// The starts of the paths that a route can match. Empty for a chain or a match tree.
+fn prefixes_of(forwarder: &Forwarder) -> Vec<Vec<u8>> {
+    let Selection::Match(matcher) = &forwarder.selects else {
+        return Vec::new();
+    };
+    let mut route = Vec::new();
+    wire::put_bytes(ROUTE_MATCH.1, matcher, &mut route);
+    Route(&route).prefixes()
 }
 
 /// Removes the values that both lists have, as often as both have them.

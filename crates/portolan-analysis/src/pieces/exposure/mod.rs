@@ -23,8 +23,8 @@
 
 mod hosts;
 mod order;
-mod prefixes;
-mod route;
+pub(super) mod prefixes;
+pub(super) mod route;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

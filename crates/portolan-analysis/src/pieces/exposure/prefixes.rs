@@ -2,14 +2,14 @@
 
 /// The value of a prefix. Marks compare by their reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
-    pub(super) reach: usize,
-    pub(super) index: usize,
+pub(in crate::pieces) struct Mark {
+    pub(in crate::pieces) reach: usize,
+    pub(in crate::pieces) index: usize,
 }
 
 /// A trie, so that the cost of each call depends only on the length of its prefix.
 #[derive(Debug, Default)]
-pub(super) struct Prefixes {
+pub(in crate::pieces) struct Prefixes {
     /// The first node is the empty prefix.
     nodes: Vec<Node>,
 }
@@ -25,11 +25,11 @@ struct Node {
 }
 
 impl Prefixes {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::pieces) fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    pub(super) fn insert(&mut self, prefix: &[u8], mark: Mark) {
+    pub(in crate::pieces) fn insert(&mut self, prefix: &[u8], mark: Mark) {
         if self.nodes.is_empty() {
             self.nodes.push(Node::default());
         }
@@ -53,7 +53,7 @@ impl Prefixes {
     }
 
     /// The greatest mark among the prefixes that overlap with this one.
-    pub(super) fn greatest_overlapping(&self, prefix: &[u8]) -> Option<Mark> {
+    pub(in crate::pieces) fn greatest_overlapping(&self, prefix: &[u8]) -> Option<Mark> {
         let mut node = self.nodes.first()?;
         let mut of_shorter = None;
         for &byte in prefix {

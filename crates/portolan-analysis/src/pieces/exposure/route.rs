@@ -12,7 +12,7 @@ use crate::references::schema::{At, CLUSTER_WEIGHTS, NAMED_CLUSTERS, ROUTE_ACTIO
 use crate::wire;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Route<'a>(pub(super) &'a [u8]);
+pub(in crate::pieces) struct Route<'a>(pub(in crate::pieces) &'a [u8]);
 
 impl<'a> Route<'a> {
     /// The encoded `RouteMatch`. Decoders merge the occurrences of a message, which equals their concatenation.
@@ -74,7 +74,7 @@ impl<'a> Route<'a> {
     /// Each matched request starts with one of these prefixes, if it is in lower case and has `?` after its path.
     ///
     /// The `?` makes an exact path a prefix too: `/a?` overlaps with `/` and with `/a?debug`, but not with `/a/b`.
-    pub(super) fn prefixes(self) -> Vec<Vec<u8>> {
+    pub(in crate::pieces) fn prefixes(self) -> Vec<Vec<u8>> {
         let matcher = self.matcher();
         let Some((number, text)) = path_specifier(&matcher) else {
             return vec![Vec::new()];

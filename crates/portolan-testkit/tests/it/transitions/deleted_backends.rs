@@ -157,6 +157,19 @@ fn the_cluster_of_a_moved_route_or_chain_stays_for_the_drain_time() {
 }
 
 #[test]
+fn a_move_that_also_edits_its_match_keeps_the_drain_time_unless_the_paths_are_disjoint() {
+    let before = http(&[inline(&[("/api", "old"), ("/", "web")])]);
+    for (prefix, expected) in [
+        ("/api/", DRAIN_TIME),
+        ("/a", DRAIN_TIME),
+        ("/other", GRACE_PERIOD),
+    ] {
+        let after = http(&[inline(&[(prefix, "new"), ("/", "web")])]);
+        expect_stay(&[before.clone(), after], expected);
+    }
+}
+
+#[test]
 fn a_move_to_an_existing_route_configuration_counts_when_the_old_one_is_deleted_later() {
     let [old, new] = [("r1", "old"), ("r2", "web")].map(|(name, to)| routes(name, &[("/", to)]));
     let chains = |first| listener(&[("a", rds(first)), ("b", rds("r2"))]);
