@@ -310,7 +310,7 @@ impl<'a> Successors<'a> {
     }
 }
 
-/// The paths of the routes that have a new match or a new cluster. A move can edit its match too, as from `/api` to `/api/`.
+/// The paths of the routes that have a new match, or new domains and a new cluster. A move can edit its match too, as from `/api` to `/api/`.
 #[derive(Default)]
 struct EditedRoutes<'a> {
     by_domain: BTreeMap<&'a [u8], Prefixes>,
@@ -323,11 +323,18 @@ impl<'a> EditedRoutes<'a> {
     fn of<'o>(new: &'a [Forwarder], old: impl Iterator<Item = &'o Forwarder>) -> Self {
         // The reach of a route does not matter here.
         const MARK: Mark = Mark { reach: 0, index: 0 };
-        // An existing broader route is no successor, even if its host or route configuration has changed.
-        let existing = BTreeSet::from_iter(old.map(|route| (&route.selects, &route.clusters)));
+        // An existing broader route is no successor, even if it moves itself, or if its host gets other domains.
+        let mut by_clusters = BTreeSet::new();
+        let mut by_domains = BTreeSet::new();
+        for route in old {
+            by_clusters.insert((&route.selects, &route.clusters));
+            by_domains.insert((&route.selects, &route.names));
+        }
         let mut edited = Self::default();
         for route in new {
-            if existing.contains(&(&route.selects, &route.clusters)) {
+            if by_clusters.contains(&(&route.selects, &route.clusters))
+                || by_domains.contains(&(&route.selects, &route.names))
+            {
                 continue;
             }
             for prefix in prefixes_of(route) {
