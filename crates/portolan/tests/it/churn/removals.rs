@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::gateway::{MOMENT, Plane, ack_all, delete, envoy, put, start};
 
 const HOSTS: [&str; 3] = ["blog", "mail", "shop"];
-const DRAIN_TIME: Duration = Duration::from_secs(600);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A gateway whose Envoy has ACKed the deletion of the host `shop`, apart from the delayed removals.
 async fn after_a_deletion() -> (Plane, Delta) {
@@ -61,13 +61,13 @@ async fn a_report_names_the_removals_only_if_the_node_has_acked_everything_else(
 #[tokio::test(start_paused = true)]
 async fn a_wait_for_one_removal_lasts_until_its_ack_and_ignores_the_others() {
     let (plane, mut client) = after_a_deletion().await;
-    sleep(DRAIN_TIME / 2).await;
+    sleep(GRACE_PERIOD / 2).await;
     delete(&plane, "mail").await;
     ack_all(&mut client).await;
     let of_shop = || WaitScope::all().with_removal_of(["shop"]);
     assert_eq!(delayed_clusters(&wait(&plane, of_shop()).await), ["shop"]);
 
-    sleep(DRAIN_TIME * 3 / 4).await;
+    sleep(GRACE_PERIOD * 3 / 4).await;
     assert!(!wait(&plane, of_shop()).await.is_accepted());
     ack_all(&mut client).await;
     assert!(wait(&plane, of_shop()).await.is_accepted());
@@ -121,7 +121,7 @@ async fn the_metrics_count_a_stream_with_only_delayed_removals_as_settled() {
     assert_eq!(value("portolan_unsettled_streams"), 0.0);
     assert_eq!(histograms.map(value), before.map(|count| count + 1.0));
 
-    sleep(DRAIN_TIME * 2).await;
+    sleep(GRACE_PERIOD * 2).await;
     assert_eq!(
         value("portolan_unsettled_streams"),
         1.0,

@@ -168,6 +168,8 @@ async fn only_the_chain_without_its_certificate_is_left_out_so_the_challenge_is_
     });
     let gateway = start(translator).await;
     let add = |model: &mut Tables| {
+        // Pieces wait together only if a single part names them.
+        edit_shared(model, |shared| shared.has_unnamed_hosts = true);
         set_mistake(model, "new.test", None);
         edit_site(model, "b.test", |site| site.blocked = ["bob"].into());
         for domain in ["a.test", "b.test", "new.test"] {
