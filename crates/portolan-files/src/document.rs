@@ -108,6 +108,13 @@ const UPDATE_FAILURE: &str = "envoy.admin.v3.UpdateFailureState";
 /// The length to which the client's reason for a rejection is cut.
 const MAX_DETAILS: usize = 300;
 
+/// Whether a document has null in place of its list of resources, as from a template whose loop yields nothing.
+pub(crate) fn lacks_value(node: &Node<'_>) -> bool {
+    let entries = node.entries();
+    let has_only_keys = !entries.is_empty() && entries.iter().all(|entry| lacks_value(&entry.node));
+    node.is_null() || has_only_keys || node.get("resources").is_some_and(Node::is_null)
+}
+
 /// Collects the resources of a file.
 pub(crate) struct Finder<'a> {
     pub(crate) encoder: Encoder<'a>,

@@ -13,7 +13,7 @@ use prost::Message;
 use prost_reflect::MessageDescriptor;
 
 use crate::Place;
-use crate::document::Finder;
+use crate::document::{Finder, lacks_value};
 use crate::encode::{Encoder, FreeFormLimit};
 use crate::foreign::{is_foreign_document, is_foreign_text};
 use crate::local_references::LocalReference;
@@ -213,11 +213,7 @@ impl Reader {
         let mut problems = Problems::of(file);
         let mut documents = parsed.documents;
         documents.retain(|document| !document.is_null());
-        if documents.is_empty() {
-            let reason =
-                "the file has no value; for a file without resources, write `resources: []`";
-            problems.warning(Position::default(), reason.to_owned());
-        } else {
+        if !documents.is_empty() {
             for (at, reason) in parsed.warnings {
                 problems.warning(at, reason);
             }
@@ -244,6 +240,12 @@ impl Reader {
         } = encoder;
         if !problems.errors.is_empty() {
             return Err(self.invalid_content(&documents, problems.errors));
+        }
+        let is_blank = found.is_empty() && documents.iter().all(lacks_value);
+        if is_blank {
+            let reason =
+                "the file has no value; for a file without resources, write `resources: []`";
+            problems.warning(Position::default(), reason.to_owned());
         }
         let place = |at| Place::new(&problems.file, at);
         let resources = found
@@ -276,7 +278,7 @@ impl Reader {
             resources: resources.collect(),
             local: local.collect(),
             warnings: problems.warnings,
-            is_blank: documents.is_empty(),
+            is_blank,
             file: problems.file,
             text: Arc::clone(text),
         })
@@ -307,8 +309,9 @@ impl Content {
         &self.warnings
     }
 
-    /// Whether the file has no value, but at most comments. A file is also blank while a program writes it anew, so
-    /// do not take that as the removal of its resources. A file with `resources: []` is not blank.
+    /// Whether the file has no value, but at most comments, or a key such as `resources:` without its list. A file is
+    /// also blank while a program writes it anew, so do not take that as the removal of its resources. A file with
+    /// `resources: []` is not blank.
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.is_blank

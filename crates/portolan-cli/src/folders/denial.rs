@@ -9,6 +9,10 @@ use portolan::translator::{DeniedResources, PastDenial};
 use super::files::Files;
 use super::{Group, GroupVerdict, is_error};
 
+/// The clause in the reason of a partial denial. `portolan status` and the fleet page then do not call secrets frozen.
+pub(crate) const ONLY_CERTIFICATES_PASS: &str =
+    "only renewed certificates from the other files pass";
+
 /// The state of a group with invalid files.
 #[derive(Debug)]
 pub(crate) struct Denial {

@@ -11,6 +11,7 @@ use portolan::admin::api::{
 use super::Exit;
 use super::output::{Lines, age, count, parse_time, quote};
 use super::overview::{FleetOverview, ListedRollout};
+use crate::folders::ONLY_CERTIFICATES_PASS;
 use crate::remote::Remote;
 
 const MAX_COMMANDS: usize = 5;
@@ -327,7 +328,9 @@ fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
         let separator = if other.name.is_empty() { "" } else { ": " };
         lines.add(format_args!("  {}{separator}{}", other.name, other.reason));
     }
-    if problem.frozen == Some(true) {
+    if problem.frozen == Some(true) && problem.reason.contains(ONLY_CERTIFICATES_PASS) {
+        lines.add("  Endpoints are frozen too.");
+    } else if problem.frozen == Some(true) {
         lines.add("  Endpoints and secrets are frozen too.");
     } else if problem.withheld_count > 0 {
         let count = problem.withheld_count;

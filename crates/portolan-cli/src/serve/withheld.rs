@@ -1,11 +1,23 @@
 //! Why nodes do not have the current files. It becomes the status of the model source, which the fleet page shows with its age.
 
-use portolan::translator::PartlyInvalid;
+use std::path::Path;
+
+use portolan::translator::{DeniedResources, PartlyInvalid};
 
 use super::directory::INTERVAL;
 use crate::findings::some_of;
-use crate::folders::{Folders, GroupVerdict, Settling};
+use crate::folders::{Folders, GroupVerdict, ONLY_CERTIFICATES_PASS, Settling};
 use crate::terminal::escape;
+
+/// The reason in the status of a group whose files have been invalid since the start.
+pub(super) fn reason_of_denial(directory: &Path, denied: Option<&DeniedResources>) -> String {
+    let directory = directory.display();
+    let reason = format!("the files for this group in the directory {directory} have errors");
+    if denied.is_none_or(DeniedResources::is_complete) {
+        return reason;
+    }
+    format!("{reason}; {ONLY_CERTIFICATES_PASS}")
+}
 
 /// `error` is a clause on the errors of the files. `None` if all nodes get the current files.
 pub(super) fn withheld(
@@ -48,7 +60,7 @@ pub(super) fn withheld(
     let denials = Vec::from_iter(folders.groups().filter_map(|(_, group)| group.denial()));
     let are_complete = denials.iter().all(|denial| denial.resources.is_complete());
     if !are_complete {
-        reasons.push("only renewed certificates from the other files pass".to_owned());
+        reasons.push(ONLY_CERTIFICATES_PASS.to_owned());
     }
     let busy = settling.busy().map(Option::as_deref);
     let stuck = invalid.into_iter().chain(busy);

@@ -10,6 +10,7 @@ use portolan_harness::{Delta, Identity};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::losses::await_folders;
 use crate::operate::{eventually, serve};
 use crate::serve::{Server, write};
 
@@ -147,7 +148,8 @@ async fn only_the_groups_own_valid_certificates_pass_a_file_that_does_not_parse(
         Identity::localhost().key().into();
     put(path, "secrets.json", &renewed);
     assert_eq!(client.accept_names().await, ["site"]);
-    eventually(&url, &["status"], "only renewed certificates");
+    let (_, status) = eventually(&url, &["status"], "only renewed certificates");
+    assert!(status.contains("Endpoints are frozen too."), "{status}");
     assert_eq!(
         subscriber(&server, "edge", &ENDPOINT, &SERVICES).await.1,
         endpoints
@@ -190,6 +192,8 @@ async fn a_stored_group_takes_endpoints_and_certificates_from_files_that_are_inv
     put(path, "services.json", &services([3, 3, 3]));
     put(path, "secrets.json", &certificate("site"));
     assert_eq!(client.accept_names().await, ["site"]);
+    let (_, status) = eventually(&url, &["status"], "have errors; only renewed");
+    assert!(!status.contains("secrets are frozen"), "{status}");
     put(path, "routes.json", &routes(&SERVICES, ""));
     assert_eq!(client.accept_names().await, SERVICES);
 }
@@ -208,7 +212,7 @@ async fn a_folder_that_starts_with_a_blank_file_is_not_served_unless_it_is_store
         let (mut server, _) = serve(path, options);
         assert_eq!(server.client("other").await.accept_names().await, ["web"]);
         let mut edge = server.client("edge").await;
-        server.program.expect("has no resources for this group");
+        server.program.expect("the files for this group");
         write(path, "edge/own.yaml", &["own"]);
         assert_eq!(edge.accept_names().await, ["own", "web"]);
 
@@ -217,6 +221,65 @@ async fn a_folder_that_starts_with_a_blank_file_is_not_served_unless_it_is_store
         write(path, "all.yaml", &["web", "more"]);
         assert_eq!(edge.accept_names().await, ["more"]);
     }
+}
+
+/// Serves these files with a store, and restarts with a blank `edge/own.json`. Returns whether the folder is then valid.
+async fn is_valid_after_restart(files: &[(&str, Value)], options: &[&str]) -> bool {
+    let (directory, state) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let (path, store) = (directory.path(), state.path().join("state.db"));
+    let options = [&["--store", store.to_str().unwrap()], options].concat();
+    let has_folder = files.iter().any(|(file, _)| file.starts_with("edge/"));
+    if has_folder {
+        fs::create_dir(path.join("edge")).unwrap();
+    }
+    write(path, "all.yaml", &["web"]);
+    for (file, resources) in files {
+        put(path, file, resources);
+    }
+    let (server, url) = serve(path, &options);
+    let mut client = server.client("edge").await;
+    client.accept_names().await;
+    eventually(&url, &["history", "edge"], "served");
+    if has_folder {
+        await_folders(&store, r#"["edge"]"#).await;
+    }
+    drop((server, client));
+
+    fs::create_dir_all(path.join("edge")).unwrap();
+    fs::write(path.join("edge/own.json"), "").unwrap();
+    let (mut server, _) = serve(path, &options);
+    server.program.find("[blank]").contains("warning[blank]")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_excuses_a_blank_file_only_if_it_has_the_secrets_that_the_file_may_have_replaced() {
+    let own = ("edge/own.json", certificate("site"));
+    let replaced = [("site.json", certificate("site")), own];
+    assert!(!is_valid_after_restart(&replaced, &[]).await);
+    assert!(is_valid_after_restart(&replaced, &["--store-secrets"]).await);
+    assert!(is_valid_after_restart(&[("edge/site.json", certificate("site"))], &[]).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_omits_an_inline_key_excuses_a_blank_file_only_if_nothing_is_lost() {
+    let with_key = |file| {
+        let tls = json!({
+            "@type": "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.UpstreamTlsContext",
+            "common_tls_context": {"tls_certificates": [certificate("")["tls_certificate"]]},
+        });
+        let socket = json!({"name": "tls", "typed_config": tls});
+        let cluster = json!({"@type": CLUSTER.as_str(), "name": "tls", "transport_socket": socket});
+        (file, cluster)
+    };
+    let (shared, own) = (with_key("tls.json"), with_key("edge/own.json"));
+    assert!(!is_valid_after_restart(&[shared.clone(), own.clone()], &[]).await);
+    assert!(!is_valid_after_restart(&[own], &[]).await);
+    assert!(is_valid_after_restart(&[shared, ("edge/own.json", json!([]))], &[]).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_does_not_excuse_a_blank_file_in_a_folder_that_was_never_served() {
+    assert!(!is_valid_after_restart(&[], &[]).await);
 }
 
 #[test]
@@ -229,7 +292,13 @@ fn check_fails_for_a_blank_file_only_in_a_folder() {
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.code().unwrap(), text)
     };
-    for blank in ["", " \r\n\r\n", "\u{feff}", "\u{feff}# later\r\n", "---\n"] {
+    let without_keys = ["", " \r\n\r\n", "\u{feff}", "\u{feff}# later\r\n", "---\n"];
+    let without_lists = [
+        "resources:\n",
+        "version_info: '1'\nresources: null",
+        "static_resources:\n  clusters:\n",
+    ];
+    for blank in without_keys.into_iter().chain(without_lists) {
         let (code, text) = check("edge/own.yaml", blank);
         assert!(
             code == 1 && text.contains("error[blank]"),

@@ -205,6 +205,7 @@ async fn a_restart_with_a_store_keeps_the_resources_of_a_blank_file() {
     let (server, url) = serve(directory.path(), &options);
     server.client("edge").await.accept_names().await;
     eventually(&url, &["history", "edge"], "served");
+    await_folders(&store, r#"["edge"]"#).await;
     drop(server);
 
     write(directory.path(), "edge/own.yaml", &[]);
@@ -255,7 +256,7 @@ async fn a_blank_file_keeps_its_replacement_when_the_shared_resource_changes() {
 }
 
 /// Waits until the store has these names of folders.
-async fn await_folders(store: &Path, names: &str) {
+pub(crate) async fn await_folders(store: &Path, names: &str) {
     let disk = DiskStore::open(store).unwrap();
     let wait = async {
         while disk
