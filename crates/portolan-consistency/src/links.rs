@@ -6,6 +6,7 @@ use portolan_core::well_known::{
 use portolan_core::{Lookup, Name, Reference, Resource, Snapshot, TypeUrl};
 
 use crate::Checks;
+use crate::finding::{short, steps};
 
 /// The types whose resources should be referenced, with the types that can refer to them.
 ///
@@ -33,6 +34,16 @@ pub(crate) fn is_missing(
         && !is_no_service_name(referrer, reference)
         && !checks.is_external(target, name)
         && identified_by(snapshot, target, name).is_empty()
+}
+
+/// The problem of a reference at `path` whose target is missing.
+pub(crate) fn missing_reason(target: &TypeUrl, path: &str) -> String {
+    let mut reason = format!("there is no such {}", short(target));
+    // The user has not written the names of a failover's clusters, and may not know that they exist.
+    if steps(path).any(|step| step == "priority_group_cluster_specifier") {
+        reason += "; if the route is from `build::failover`, also add `Failover::clusters`";
+    }
+    reason
 }
 
 /// Whether the resources of a type should be referenced. This is only known if the snapshot has all possible referrers.

@@ -12,6 +12,7 @@ use portolan_analysis::validated_clusters;
 use portolan_core::well_known::{CLUSTER, SECRET};
 use portolan_core::{Lookup, Name, Snapshot, TypeUrl};
 
+use crate::cycles::{is_member, members};
 use crate::finding::FindingKey;
 use crate::links::identified_by;
 use crate::report::Store;
@@ -26,6 +27,7 @@ pub(crate) fn denials(
 ) -> Vec<Finding> {
     let mut denials = Vec::new();
     let mut missing_clusters = BTreeMap::<_, MissingClusters<'_>>::new();
+    let mut new_aggregates = BTreeMap::new();
     let mut validated = ValidatedClusters::default();
     for finding in store.missing_resources() {
         let Some(target) = finding.target() else {
@@ -49,19 +51,23 @@ pub(crate) fn denials(
         {
             denials.push(denying(finding));
         } else if is_edited {
+            let is_first_of_new_aggregate = *finding.type_url() == CLUSTER
+                && is_absent(published, &CLUSTER, finding.name())
+                && first_member(next, finding.name(), checks) == Some(&name);
+            if is_first_of_new_aggregate && !is_known_gap(published, &CLUSTER, &name, checks) {
+                new_aggregates.insert(finding.name().clone(), finding);
+            }
             let of_type = missing_clusters.entry(finding.type_url()).or_default();
             of_type.insert((finding.name().clone(), name), finding);
         }
     }
 
     let change = Pieces::new(published, next, &*checks.references);
-    let has_worked = |cluster: &Name| {
-        checks.is_external(&CLUSTER, cluster) || !is_absent(published, &CLUSTER, cluster)
-    };
+    let was_working = |cluster: &Name| has_worked(cluster, published, checks);
     for (type_url, findings) in missing_clusters {
         let clusters = BTreeSet::from_iter(findings.keys().map(|(_, cluster)| cluster));
         let is_missing = |cluster: &Name| clusters.contains(cluster);
-        let replacements = change.replacements(type_url, is_missing, has_worked);
+        let replacements = change.replacements(type_url, is_missing, was_working);
         for (at, replacement) in replacements.into_iter().enumerate() {
             let Some(finding) = findings.get(&(replacement.resource, replacement.cluster)) else {
                 continue;
@@ -78,7 +84,82 @@ pub(crate) fn denials(
             });
         }
     }
+    denials.extend(replacing_members(
+        new_aggregates,
+        &change,
+        published,
+        next,
+        checks,
+    ));
     denials
+}
+
+/// `new_aggregates` has the finding of each new aggregate or composite cluster whose first member is newly missing. Returns the
+/// denials for those that replace a working backend.
+///
+/// A failover renames its aggregates with each change of its backends, so no edit of an aggregate shows a replaced backend. Each
+/// aggregate therefore stands for its first member. Its other members can be placeholders.
+fn replacing_members(
+    mut new_aggregates: BTreeMap<Name, &Finding>,
+    change: &Pieces<'_>,
+    published: &Snapshot,
+    next: &Snapshot,
+    checks: &Checks,
+) -> Vec<Finding> {
+    let loses_backend = |cluster: &Name| {
+        let backend = first_member(published, cluster, checks).unwrap_or(cluster);
+        let mut users = next.referrers(&*checks.references, &CLUSTER, cluster);
+        users.next().is_none()
+            && has_worked(backend, published, checks)
+            && !is_in_new_aggregate(backend, published, next, checks)
+    };
+    let mut user_types = BTreeSet::new();
+    for aggregate in new_aggregates.keys() {
+        let users = next.referrers(&*checks.references, &CLUSTER, aggregate);
+        user_types.extend(users.map(|user| user.type_url().clone()));
+    }
+    let mut denials = Vec::new();
+    for type_url in user_types {
+        let lacks_backend = |cluster: &Name| new_aggregates.contains_key(cluster);
+        for replacement in change.replacements(&type_url, lacks_backend, loses_backend) {
+            denials.extend(new_aggregates.remove(&replacement.cluster).map(denying));
+        }
+    }
+    denials
+}
+
+fn has_worked(cluster: &Name, published: &Snapshot, checks: &Checks) -> bool {
+    checks.is_external(&CLUSTER, cluster) || !is_absent(published, &CLUSTER, cluster)
+}
+
+/// The member that an aggregate or composite cluster prefers. `None` for another cluster.
+fn first_member<'a>(snapshot: &'a Snapshot, cluster: &Name, checks: &Checks) -> Option<&'a Name> {
+    let mut members = members(cluster, snapshot, &*checks.references);
+    let first = members.find(|member| member.path().contains(".clusters[0]"))?;
+    Some(first.name())
+}
+
+/// Whether the change adds an aggregate or composite cluster that contains this cluster, directly or through others.
+fn is_in_new_aggregate(
+    cluster: &Name,
+    published: &Snapshot,
+    next: &Snapshot,
+    checks: &Checks,
+) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut ahead = vec![cluster.clone()];
+    while let Some(member) = ahead.pop() {
+        for user in next.referrers(&*checks.references, &CLUSTER, &member) {
+            if !is_member(user.reference()) || !seen.insert(user.name().clone()) {
+                continue;
+            }
+            if is_absent(published, &CLUSTER, user.name()) {
+                return true;
+            }
+            ahead.push(user.name().clone());
+        }
+    }
+    false
 }
 
 /// The findings in the resources of one type, by the names of the resource and of the cluster.

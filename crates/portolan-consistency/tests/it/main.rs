@@ -7,6 +7,7 @@ mod declared;
 mod discovered;
 mod domains;
 mod dual_stack;
+mod failover;
 mod grpc_only;
 mod jwks_urls;
 mod kinds;

@@ -89,12 +89,10 @@ pub(super) fn breaks_grpc(resource: &Resource) -> bool {
     version.message(explicit::HTTP1).is_some_and(drops_trailers)
 }
 
+/// The router runs those of the cluster that the route names, even if that is an aggregate.
 pub(super) fn upstream_filters(resource: &Resource) -> Filters {
     let bytes = resource.body();
     let config = Body::new(&bytes).indexed();
-    if may_delegate(config) {
-        return Filters::UNKNOWN;
-    }
     if !config.has(cluster::OPTIONS) {
         return Filters::default();
     }

@@ -183,6 +183,12 @@ messages! {
     stream_duration "envoy.config.route.v3.RouteAction.MaxStreamDuration" { MAX "max_stream_duration" 1, HEADER_MAX "grpc_timeout_header_max" 2 }
     split "envoy.config.route.v3.WeightedCluster" { CLUSTERS "clusters" 1, USES_HASH "use_hash_policy" 5 }
     weighted "envoy.config.route.v3.WeightedCluster.ClusterWeight" { NAME "name" 1, WEIGHT "weight" 2, OVERRIDES "typed_per_filter_config" 10 }
+    plugin "envoy.config.route.v3.ClusterSpecifierPlugin" { EXTENSION "extension" 1 }
+    priority_groups "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier" {
+        GROUPS "priority_groups" 1, OVERRIDES "override_metadata_namespace" 2, USES_HASH "use_hash_policy" 4
+    }
+    priority_group "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroup" { MEMBERS "clusters" 2 }
+    group_member "envoy.extensions.router.cluster_specifiers.priority_group.v3.ClusterWeight" { NAME "cluster_name" 1 }
     wrapper "envoy.config.route.v3.FilterConfig" { CONFIG "config" 1, IS_OPTIONAL "is_optional" 2, DISABLED "disabled" 3 }
     route_retries "envoy.config.route.v3.RetryPolicy" { RETRY_ON "retry_on" 1, COUNT "num_retries" 2, TRY_TIMEOUT "per_try_timeout" 3 }
 

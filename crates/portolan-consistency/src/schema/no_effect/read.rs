@@ -16,7 +16,7 @@ use super::fields::{
     action, aggregate, api_listener, assignment, common_tls, composite, discovered_delegate,
     discovery, entry, envoy_grpc, extension, host, http_filter, jwt, jwt_override, jwt_rule,
     listener, manager, network_filter, network_rbac, permission, principal, rbac_override,
-    rbac_rules, rds, route, route_match, routes, server_tls, split, tcp_proxy, weighted, wrapper,
+    rbac_rules, rds, route, route_match, routes, server_tls, tcp_proxy, weighted, wrapper,
 };
 use super::filters::{Filters, package_of};
 use super::intake::Pipeline;
@@ -24,7 +24,7 @@ use super::matches::{Exception, Owner, Unmet, unmet, unmet_in_rbac};
 use super::members::members_of;
 use super::reselection::{FirstRoutes, Switch, matched_headers, needs_reselection};
 use super::summary::{Condition, Manager, Override, RouteSource, Setting, Summary};
-use super::targets::Targets;
+use super::targets::{Targets, selects_by_hash};
 use super::{alone, route_settings};
 use crate::audience::is_server_name;
 use crate::schema::location::Location;
@@ -384,11 +384,7 @@ impl<'a> Reader<'a> {
     }
 
     fn hash_policy(&mut self, body: Body<'_>, location: &Location<'_>) {
-        let weights = body.message(action::SPLIT).unwrap_or(Body::EMPTY);
-        let selects_cluster = weights
-            .wrapped(split::USES_HASH)
-            .is_some_and(|flag| flag != 0);
-        if !body.has(action::HASH_POLICY) || selects_cluster {
+        if !body.has(action::HASH_POLICY) || selects_by_hash(body) {
             return;
         }
         let targets = Targets::of(action::TYPE, body);

@@ -3,7 +3,8 @@
 use portolan_core::Name;
 
 use super::fields::{
-    action, host, route, routes, split, tcp_proxy, tcp_split, tcp_weighted, weighted,
+    action, extension, group_member, host, plugin, priority_group, priority_groups, route, routes,
+    split, tcp_proxy, tcp_split, tcp_weighted, weighted,
 };
 use crate::schema::structure::Body;
 
@@ -36,7 +37,19 @@ impl Targets {
             }
             route::TYPE => (route::ACTION, action::TYPE),
             action::TYPE if body.has(action::SPLIT) => (action::SPLIT, split::TYPE),
-            action::TYPE => return self.add_cluster(body.text(action::CLUSTER)),
+            action::TYPE => {
+                return match priority_groups_of(body) {
+                    Some(groups) => self.add(priority_groups::TYPE, groups),
+                    None => self.add_cluster(body.text(action::CLUSTER)),
+                };
+            }
+            priority_groups::TYPE => {
+                // A filter can then replace the groups of a request.
+                self.is_open |= !body.text(priority_groups::OVERRIDES).is_empty();
+                (priority_groups::GROUPS, priority_group::TYPE)
+            }
+            priority_group::TYPE => (priority_group::MEMBERS, group_member::TYPE),
+            group_member::TYPE => return self.add_cluster(body.text(group_member::NAME)),
             split::TYPE => (split::CLUSTERS, weighted::TYPE),
             weighted::TYPE => return self.add_cluster(body.text(weighted::NAME)),
             tcp_proxy::TYPE if body.has(tcp_proxy::SPLIT) => (tcp_proxy::SPLIT, tcp_split::TYPE),
@@ -57,4 +70,24 @@ impl Targets {
             self.clusters.push(Name::from(name));
         }
     }
+}
+
+/// Whether a `RouteAction` selects its cluster by the hash of its `hash_policy`.
+pub(super) fn selects_by_hash(forwarding: Body<'_>) -> bool {
+    let flag = match priority_groups_of(forwarding) {
+        Some(groups) => groups.wrapped(priority_groups::USES_HASH),
+        None => forwarding
+            .message(action::SPLIT)
+            .and_then(|weights| weights.wrapped(split::USES_HASH)),
+    };
+    flag.is_some_and(|flag| flag != 0)
+}
+
+/// The inline plugin of a `RouteAction`, if it is a `priority_group` specifier.
+fn priority_groups_of(forwarding: Body<'_>) -> Option<Body<'_>> {
+    let (message, config) = forwarding
+        .message(action::INLINE_PLUGIN)?
+        .message(plugin::EXTENSION)?
+        .any(extension::CONFIG)?;
+    (message == priority_groups::TYPE).then_some(config)
 }

@@ -8,6 +8,7 @@ mod health_checks;
 mod members;
 mod overrides;
 mod parts;
+mod priority_groups;
 mod reselection;
 mod rules;
 mod unmatched;

@@ -137,7 +137,9 @@ fn an_override_can_be_for_the_upstream_filter_of_a_cluster() {
     let with = |cluster: &str| [listener(""), overriding("cors", CORS_POLICY), web(cluster)];
     assert_found(with(&protocol(&filter("other", CORS))), IGNORED);
     assert_silent(with(&protocol(&filter("cors", CORS))));
-    assert_silent(with(AGGREGATE));
+    assert_found(with(AGGREGATE), IGNORED);
+    let own_filter = protocol(&filter("cors", CORS));
+    assert_silent(with(&format!("{AGGREGATE} {own_filter}")));
     assert_silent([listener(""), overriding("cors", CORS_POLICY)]);
     assert!(advisories(&all_checks().with_external(CLUSTER, ["web"]), with("")).is_empty());
     let by_header = format!(
