@@ -3,7 +3,7 @@
 use portolan_core::well_known::{CLUSTER, ENDPOINT, FILTER_CHAIN, LISTENER, SECRET};
 
 use crate::finding::{last_field, steps};
-use crate::{Finding, FindingKind, Report};
+use crate::{Finding, FindingKind, Report, Severity};
 
 /// The remedy of a regular expression above the proxies' limit.
 pub(crate) const SHRINK_REGEX: &str = "use + or * instead of a counted repetition such as {1,32}, or raise \
@@ -36,7 +36,7 @@ pub(crate) enum Origin {
 
 impl Report {
     /// How a program whose resources are correct can publish them despite this finding. `None` if the program has chosen the checks
-    /// that deny it, unless a declaration may be missing or the model has a usual correction.
+    /// that deny it, unless a declaration may be missing or the model has a known correction. The correction comes first.
     #[doc(hidden)]
     #[must_use]
     pub fn way_out(&self, finding: &Finding) -> Option<String> {
@@ -84,20 +84,30 @@ impl Report {
         } else {
             format!("with_policy(FindingKind::{kind:?}, Policy::Warn)")
         };
+        // Clients accept each setting without effect, so their ACK is no reason for this exception.
+        let is_access_rule = kind == FindingKind::NoEffect && finding.severity() == Severity::Error;
+        let condition = if is_access_rule {
+            "an exception does not repair the rule, so only if any client may pass it"
+        } else {
+            "if your clients accept it"
+        };
         // A second call of `with_checks` would drop the exceptions of the first.
         if self.has_exceptions {
             return Some(format!(
-                "if your clients accept it, also call `{exception}` on your `Checks`"
+                "{condition}, also call `{exception}` on your `Checks`"
             ));
         }
         Some(format!(
-            "if your clients accept it, call `with_checks(Checks::{constructor}.{exception})`{place}"
+            "{condition}, call `with_checks(Checks::{constructor}.{exception})`{place}"
         ))
     }
 }
 
-/// How a model that lacks a resource on purpose can reach its goal without a denial.
+/// How a model with a setting without effect, or one that lacks a resource on purpose, can reach its goal without a denial.
 fn correction(finding: &Finding) -> Option<&'static str> {
+    if finding.kind() == FindingKind::NoEffect {
+        return finding.remedy();
+    }
     if finding.kind() != FindingKind::Missing {
         return None;
     }

@@ -85,6 +85,15 @@ pub(super) fn only_redirects(message: &str, body: Body<'_>) -> bool {
     }
 }
 
+/// Whether an access filter refuses some request on a route without an override.
+pub(super) fn filter_restricts((message, config): (&str, Body<'_>)) -> bool {
+    match message {
+        rbac_filter::TYPE => rbac_restricts(config, rbac_filter::RULES, rbac_filter::MATCHER),
+        jwt::TYPE => requires_token_by_default(config),
+        _ => true,
+    }
+}
+
 fn rbac_restricts(filter: Body<'_>, rules: Field, matcher: Field) -> bool {
     // Envoy ignores the rules beside a matcher.
     if filter.has(matcher) {

@@ -111,7 +111,7 @@ messages! {
     network_rbac "envoy.extensions.filters.network.rbac.v3.RBAC" { RULES "rules" 1, MATCHER "matcher" 6 }
     authz_override "envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute" { SETTINGS "check_settings" 2 }
     password_override "envoy.extensions.filters.http.basic_auth.v3.BasicAuthPerRoute" { USERS "users" 1 }
-    key_override "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute" { KEYS "credentials" 1, CLIENTS "allowed_clients" 3 }
+    key_override "envoy.extensions.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute" { KEYS "credentials" 1, CLIENTS "allowed_clients" 3, FORWARDING "forwarding" 4 }
     rbac_override "envoy.extensions.filters.http.rbac.v3.RBACPerRoute" { FILTER "rbac" 2 }
     rbac_rules "envoy.config.rbac.v3.RBAC" { ACTION "action" 1, POLICIES "policies" 2 }
     rbac_policy "envoy.config.rbac.v3.Policy" {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use portolan_resources::reflect::HTTP_FILTERS;
 
-use super::access::ACCESS_FILTERS;
+use super::access::{ACCESS_FILTERS, filter_restricts};
 use super::fields::{discovery, entry, http_filter, jwt};
-use super::reselection::{identity_headers, may_reselect};
+use super::reselection::{always_reselects, identity_headers, may_reselect};
 use crate::schema::messages::message_named;
 use crate::schema::structure::Body;
 
@@ -43,8 +43,14 @@ pub(super) struct Filter {
     last_reselecting: Option<Arc<str>>,
     /// The name of the last earlier filter that can select the route again.
     pub(super) runs_after: Option<Arc<str>>,
-    /// The headers with the client's identity that it sets after the last selection of a route.
+    /// Whether an earlier filter can select a route of another host.
+    pub(super) runs_after_script: bool,
+    /// For an access filter, whether it is known to refuse some request on a route without an override.
+    pub(super) restricts: bool,
+    /// The headers with the client's identity that it sets without selecting the route again.
     pub(super) late_headers: Vec<String>,
+    /// Whether a later filter selects the route again for each request.
+    pub(super) precedes_reselection: bool,
 }
 
 impl Filters {
@@ -80,17 +86,12 @@ impl Filters {
         package: Option<&'static str>,
         config: Option<(&str, Body<'_>)>,
     ) -> &mut Filter {
-        // The filters of an upgrade follow the router, but form a chain of their own.
-        let is_in_chain = |filter: &&mut Filter| filter.package != Some(ROUTER);
-        let mut earlier = self
-            .known
-            .iter_mut()
-            .rev()
-            .take_while(is_in_chain)
-            .peekable();
-        let runs_after = earlier
-            .peek()
-            .and_then(|last| last.last_reselecting.clone());
+        let last = self.last_chain().next();
+        let runs_after = last.as_ref().and_then(|last| last.last_reselecting.clone());
+        let runs_after_script = last.is_some_and(|last| {
+            let reselects = last.last_reselecting.as_deref() == Some(last.name.as_str());
+            last.runs_after_script || (reselects && last.is_scripted())
+        });
         let mut filter = Filter {
             name: name.to_owned(),
             package,
@@ -98,27 +99,43 @@ impl Filters {
             is_disabled: false,
             last_reselecting: runs_after.clone(),
             runs_after,
-            late_headers: Vec::new(),
+            runs_after_script,
+            restricts: config.is_some_and(filter_restricts),
+            late_headers: config.map(identity_headers).unwrap_or_default(),
+            precedes_reselection: false,
         };
         if may_reselect(package, config) {
             filter.last_reselecting = Some(name.into());
-            earlier.for_each(|earlier| earlier.late_headers.clear());
-        } else {
-            filter.late_headers = config.map(identity_headers).unwrap_or_default();
         }
         self.known.push_mut(filter)
+    }
+
+    /// The filters after the last router, from last to first. Those of an upgrade follow the router, but form a chain of their own.
+    fn last_chain(&mut self) -> impl Iterator<Item = &mut Filter> {
+        let filters = self.known.iter_mut().rev();
+        filters.take_while(|filter| filter.package != Some(ROUTER))
     }
 
     /// Adds the filter in an `HttpFilter` message.
     pub(super) fn add_http_filter(&mut self, filter: Body<'_>) {
         let name = filter.text(http_filter::NAME);
+        let is_disabled = filter.number(http_filter::DISABLED) != 0;
+        if !is_disabled
+            && filter
+                .any(http_filter::CONFIG)
+                .is_some_and(always_reselects)
+        {
+            for earlier in self.last_chain() {
+                earlier.precedes_reselection = true;
+            }
+        }
         let first = self.known.len();
         match filter.message(http_filter::DISCOVERY) {
             Some(source) => self.add_discovered(name, source),
             None => self.add(name, filter.any(http_filter::CONFIG)),
         }
         for added in &mut self.known[first..] {
-            added.is_disabled = filter.number(http_filter::DISABLED) != 0;
+            added.is_disabled = is_disabled;
         }
     }
 
@@ -143,9 +160,7 @@ impl Filters {
 
     /// Whether a filter can set any path, host or header. That of a third party can.
     pub(super) fn may_rewrite(&self) -> bool {
-        let is_scripted =
-            |filter: &Filter| filter.package.is_none_or(|own| SCRIPTED.contains(&own));
-        self.is_open || self.known.iter().any(is_scripted)
+        self.is_open || self.known.iter().any(Filter::is_scripted)
     }
 
     pub(super) fn may_have_name(&self, name: &str) -> bool {
@@ -154,6 +169,10 @@ impl Filters {
 }
 
 impl Filter {
+    fn is_scripted(&self) -> bool {
+        self.package.is_none_or(|own| SCRIPTED.contains(&own))
+    }
+
     pub(super) fn delegates(&self) -> bool {
         self.package
             .is_some_and(|package| DELEGATING.contains(&package))

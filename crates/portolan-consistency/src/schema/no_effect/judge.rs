@@ -13,6 +13,7 @@ use super::fault::{Fault, MAX_NAME, closest, similar};
 use super::fields::routes;
 use super::filters::{Filter, Filters};
 use super::intake::Intake;
+use super::omissions::{Need, Omission};
 use super::partners::Partner;
 use super::reselection::{Switch, omitted_access_filter, route_on_identity_header, still_skipped};
 use super::summary::{Condition, Override, Part, RouteSource, Setting, host_matching, switches};
@@ -30,6 +31,8 @@ pub(super) struct Judge<'a> {
     pub(super) search: &'a NoEffectSearch,
     /// Each partner that was looked up, also if it is absent. The verdict holds until one of them changes.
     pub(super) partners: Vec<Partner>,
+    /// Those of the resource's hosts, by the name of their filter. Read on demand, because that reads the whole resource.
+    pub(super) needs: BTreeMap<String, Need>,
 }
 
 /// The listeners and the route configuration around a setting.
@@ -160,8 +163,12 @@ impl<'a> Judge<'a> {
     fn switches(&mut self, parts: &[Part]) -> BTreeMap<String, Switch> {
         let mut found = BTreeMap::from_iter(switches(parts).cloned());
         let mut settings = parts.iter().flat_map(|part| &part.summary.settings);
-        let is_override =
-            |setting: &Setting| matches!(setting.condition, Condition::NamedFilter(_));
+        let is_override = |setting: &Setting| {
+            matches!(
+                setting.condition,
+                Condition::NamedFilter(_) | Condition::OmittedFilter(_)
+            )
+        };
         if *self.resource.type_url() != VIRTUAL_HOST || !settings.any(is_override) {
             return found;
         }
@@ -201,9 +208,14 @@ impl<'a> Judge<'a> {
                 let mut addresses = remote_addresses.iter();
                 addresses.find_map(|address| range.fault(*address))
             }
-            Condition::MatchedHeader(name) => {
+            Condition::OmittedFilter(omission) => self.omitted_filter(omission, around),
+            Condition::MatchedHeader { name, set_by } => {
                 let mut known = filters.known.iter().filter(|_| !filters.is_open);
-                let filter = known.find(|filter| filter.late_headers.contains(name))?;
+                let filter = known.find(|filter| {
+                    let sets_header =
+                        filter.late_headers.contains(name) || set_by.as_ref() == Some(&filter.name);
+                    sets_header && !filter.precedes_reselection
+                })?;
                 Some(route_on_identity_header(name, &filter.name))
             }
             Condition::NamedFilter(entry) => self.override_without_filter(entry, filters),
@@ -230,6 +242,18 @@ impl<'a> Judge<'a> {
             Condition::HashingCluster(names) => self.hash_without_balancer(names),
             Condition::ClusterWithoutHash(names) => self.balancer_without_hash(names),
         }
+    }
+
+    fn omitted_filter(&mut self, omission: &Omission, around: Surroundings<'_>) -> Option<Fault> {
+        let (resource, key) = (self.resource, &omission.key);
+        omission.fault(around.filters, around.switches, || {
+            // The other hosts from VHDS are unknown.
+            if *resource.type_url() != ROUTE {
+                return Need::default();
+            }
+            let known = self.needs.entry(key.clone());
+            *known.or_insert_with(|| Need::of_hosts(Body::new(&resource.body()), key))
+        })
     }
 
     /// A filter looks up its override by its own `name`, see `Route.typed_per_filter_config`.

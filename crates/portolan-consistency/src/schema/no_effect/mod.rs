@@ -29,6 +29,7 @@ mod intake;
 mod judge;
 mod matches;
 mod members;
+mod omissions;
 mod partners;
 mod read;
 mod reselection;
@@ -194,6 +195,7 @@ impl NoEffectSearch {
             checks,
             search: self,
             partners: Vec::new(),
+            needs: BTreeMap::new(),
         };
         let faults = judge.faults(&stored.parts);
         let partners = judge.partners;

@@ -1,6 +1,6 @@
 //! Walks through an encoded resource, and writes its summary. Malformed bytes end a message, because the validator reports them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portolan_core::Name;
@@ -22,7 +22,10 @@ use super::filters::{Filters, package_of};
 use super::intake::Pipeline;
 use super::matches::{Exception, Owner, Unmet, unmet, unmet_in_rbac};
 use super::members::members_of;
-use super::reselection::{FirstRoutes, Switch, matched_headers, needs_reselection};
+use super::omissions::{HostNeeds, Need, Omission};
+use super::reselection::{
+    FirstRoutes, Switch, forwarding_override, matched_headers, needs_reselection,
+};
 use super::summary::{Condition, Manager, Override, RouteSource, Setting, Summary};
 use super::targets::{Targets, selects_by_hash};
 use super::{alone, route_settings};
@@ -81,6 +84,8 @@ struct Reader<'a> {
     /// The overrides of the messages around the current one, from the outermost to the innermost.
     switches: Vec<(&'a str, Switch)>,
     last_host: LastHost<'a>,
+    /// The last inline route configuration, and the need of its hosts by the name of a filter.
+    inline_routes: Option<(Body<'a>, BTreeMap<&'a str, Need>)>,
 }
 
 #[derive(Default)]
@@ -88,6 +93,7 @@ struct LastHost<'a> {
     body: Option<Body<'a>>,
     /// Read on demand, because few hosts need them.
     first_routes: Option<FirstRoutes<'a>>,
+    needs: BTreeMap<&'a str, HostNeeds>,
     matched_headers: BTreeSet<&'a str>,
 }
 
@@ -199,6 +205,9 @@ impl<'a> Reader<'a> {
                 self.note_discovered(body.text(http_filter::NAME));
             }
             discovered_delegate::TYPE => self.note_discovered(body.text(discovered_delegate::NAME)),
+            routes::TYPE if location.before.is_some() => {
+                self.inline_routes = Some((body, BTreeMap::new()));
+            }
             host::TYPE => {
                 self.last_host = LastHost {
                     body: Some(body),
@@ -208,7 +217,13 @@ impl<'a> Reader<'a> {
             route::TYPE => {
                 for (at, name) in matched_headers(body) {
                     if self.last_host.matched_headers.insert(name) {
-                        let condition = Condition::MatchedHeader(name.to_ascii_lowercase());
+                        let outer = self.last_host.body.unwrap_or(Body::EMPTY);
+                        let set_by = forwarding_override(body, route::OVERRIDES, name)
+                            .or_else(|| forwarding_override(outer, host::OVERRIDES, name));
+                        let condition = Condition::MatchedHeader {
+                            name: name.to_ascii_lowercase(),
+                            set_by: set_by.map(str::to_owned),
+                        };
                         self.add(location, &format!("match.headers[{at}].name"), condition);
                     }
                 }
@@ -253,6 +268,33 @@ impl<'a> Reader<'a> {
             .first_routes
             .get_or_insert_with(|| FirstRoutes::of(host));
         first_routes.inherit(key)
+    }
+
+    /// For a route or host that omits the filter `key`.
+    fn omission(
+        &mut self,
+        rule: Option<Body<'_>>,
+        key: &'a str,
+        inherited: Option<Switch>,
+    ) -> Condition {
+        let last = &mut self.last_host;
+        let in_host = rule.zip(last.body).map(|(rule, host)| {
+            let needs = last.needs.entry(key);
+            needs
+                .or_insert_with(|| HostNeeds::of(host, key))
+                .seen_from(rule)
+        });
+        let in_hosts = self.inline_routes.as_mut().map(|(table, needs)| {
+            *needs
+                .entry(key)
+                .or_insert_with(|| Need::of_hosts(*table, key))
+        });
+        Condition::OmittedFilter(Omission {
+            key: key.to_owned(),
+            inherited,
+            in_host: in_host.unwrap_or_default(),
+            in_hosts,
+        })
     }
 
     fn filters(&mut self) -> &mut Filters {
@@ -432,6 +474,11 @@ impl<'a> Reader<'a> {
             self.switches.push((key, switch));
             if may_be_segment {
                 self.summary.switches.push((key.to_owned(), switch));
+            }
+            if is_disabled && matches!(message, route::TYPE | host::TYPE) {
+                let rule = (message == route::TYPE).then_some(body);
+                let condition = self.omission(rule, key, inherited);
+                self.add(location, &path, condition);
             }
             // The filter of a third party can look up any key.
             if package.is_some() || turns_on {

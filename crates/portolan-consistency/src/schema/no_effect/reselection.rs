@@ -11,11 +11,11 @@ use portolan_core::internal::text::cut_chars;
 use super::fault::{Fault, MAX_NAME};
 use super::fields::{
     authz_filter, authz_response, authz_service, entry, grpc_bridge, header_test, host,
-    json_metadata, jwt, jwt_claim, jwt_provider, key_filter, key_forwarding, mcp_bridge,
-    mcp_filter, metadata_test, password_filter, processor, route, route_match, state_filter,
-    text_test, text_tests, transcoder, transform, value_test,
+    json_metadata, jwt, jwt_claim, jwt_provider, key_filter, key_forwarding, key_override,
+    mcp_bridge, mcp_filter, metadata_test, password_filter, processor, route, route_match,
+    state_filter, text_test, text_tests, transcoder, transform, value_test, wrapper,
 };
-use crate::schema::structure::Body;
+use crate::schema::structure::{Body, Field};
 
 /// The packages of the filters that never clear the route cache. The filters inside a wrapper count by themselves.
 const KEEP_THE_ROUTE: &[&str] = &[
@@ -81,7 +81,13 @@ pub(super) fn may_reselect(package: Option<&str>, config: Option<(&str, Body<'_>
     }
 }
 
-/// The request headers in which an authentication filter passes on the client's identity, in lower case.
+/// Whether a filter makes Envoy select the route again for each request.
+pub(super) fn always_reselects((message, config): (&str, Body<'_>)) -> bool {
+    message == state_filter::TYPE && config.number(state_filter::RESELECTS) != 0
+}
+
+/// The request headers in which an authentication filter passes on the client's identity, in lower case. It omits those after which the
+/// filter itself selects the route again.
 pub(super) fn identity_headers((message, config): (&str, Body<'_>)) -> Vec<String> {
     let mut names = Vec::new();
     match message {
@@ -91,13 +97,14 @@ pub(super) fn identity_headers((message, config): (&str, Body<'_>)) -> Vec<Strin
         }
         password_filter::TYPE => names.push(config.text(password_filter::USER_HEADER)),
         jwt::TYPE => {
-            for provider in providers(config) {
+            for provider in providers(config).filter(|own| own.number(jwt_provider::RESELECTS) == 0)
+            {
                 names.push(provider.text(jwt_provider::PAYLOAD_HEADER));
                 let claims = provider.all(jwt_provider::CLAIMS);
                 names.extend(claims.map(|claim| claim.text(jwt_claim::HEADER)));
             }
         }
-        authz_filter::TYPE => {
+        authz_filter::TYPE if !may_reselect(None, Some((message, config))) => {
             let copied = config
                 .message(authz_filter::HTTP)
                 .and_then(|service| service.message(authz_service::RESPONSE))
@@ -109,6 +116,23 @@ pub(super) fn identity_headers((message, config): (&str, Body<'_>)) -> Vec<Strin
     }
     names.retain(|name| !name.is_empty());
     names.into_iter().map(str::to_ascii_lowercase).collect()
+}
+
+/// The key of the override in `map` that makes an API key filter set this header.
+pub(super) fn forwarding_override<'a>(body: Body<'a>, map: Field, header: &str) -> Option<&'a str> {
+    body.all(map).find_map(|pair| {
+        let (message, config) = match pair.any(entry::VALUE)? {
+            (wrapper::TYPE, options) => options.any(wrapper::CONFIG)?,
+            config => config,
+        };
+        if message != key_override::TYPE {
+            return None;
+        }
+        let forwarding = config.message(key_override::FORWARDING)?;
+        let own = forwarding.text(key_forwarding::HEADER);
+        own.eq_ignore_ascii_case(header)
+            .then(|| pair.text(entry::KEY))
+    })
 }
 
 fn providers(filter: Body<'_>) -> impl Iterator<Item = Body<'_>> {
@@ -130,7 +154,7 @@ pub(super) fn route_on_identity_header(header: &str, filter: &str) -> Fault {
     let filter = cut_chars(filter, MAX_NAME);
     let fault = Fault::new(
         format!(
-            "Envoy selects the route before the filter {filter:?} sets this header, so the client's own value selects it"
+            "Envoy selects the route before the filter {filter:?} sets this header, so the client's own value selects it, unless a later filter selects again for that request"
         ),
         "set clear_route_cache in the JWT provider or the ext_authz filter; for other filters, restrict the route with allowed_clients or an RBAC override",
     );
@@ -163,8 +187,7 @@ impl<'a> FirstRoutes<'a> {
             if !has_only_path(conditions) {
                 continue;
             }
-            first.has_catch_all |= conditions.has(route_match::PREFIX)
-                && matches!(conditions.text(route_match::PREFIX), "" | "/");
+            first.has_catch_all |= has_all_paths(conditions);
             let keys = rule.all(route::OVERRIDES).map(|pair| pair.text(entry::KEY));
             first.overridden.extend(keys);
         }
@@ -177,7 +200,11 @@ impl<'a> FirstRoutes<'a> {
     }
 }
 
-fn has_only_path(conditions: Body<'_>) -> bool {
+pub(super) fn has_all_paths(conditions: Body<'_>) -> bool {
+    conditions.has(route_match::PREFIX) && matches!(conditions.text(route_match::PREFIX), "" | "/")
+}
+
+pub(super) fn has_only_path(conditions: Body<'_>) -> bool {
     let of_path = [
         route_match::PREFIX,
         route_match::PATH,

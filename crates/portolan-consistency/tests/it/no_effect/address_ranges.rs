@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "fixtures fail by panicking")]
 
+use portolan_consistency::{Checks, FindingKind};
 use portolan_core::Resource;
 use portolan_core::well_known::EXTENSION_CONFIG;
 use portolan_resources::build::all_setters::*;
@@ -18,6 +19,7 @@ use prost::Message as _;
 
 use super::access::{ERROR, severity};
 use super::parts::{assert_found, assert_silent};
+use crate::world::snapshot;
 
 fn remote() -> Principal {
     build::remote_range([10, 0, 0, 0].into(), 8)
@@ -163,5 +165,22 @@ fn use_remote_address_false_needs_a_forwarded_range() {
         manager.use_remote_address = Some(false);
         let listener = listener(&manager).to_resource().build().unwrap();
         assert_eq!(severity([listener]), expected);
+    }
+}
+
+#[test]
+fn a_denial_names_the_call_that_fits_before_any_exception() {
+    let [plain, _, with_hop, _] = listeners(&manager(&build::rbac::<&str>([])));
+    for (listener, range, call) in [
+        (with_hop, remote(), "call build::forwarded_range"),
+        (plain, forwarded(), "call with_trusted_hops"),
+    ] {
+        let resources = snapshot([listener, overriding(rules(Action::Deny, range))]);
+        let report = Checks::default().check(&resources);
+        let mut findings = report.findings().iter();
+        let finding = findings.find(|own| own.kind() == FindingKind::NoEffect);
+        let advice = report.way_out(finding.unwrap()).unwrap();
+        assert!(advice.starts_with(call), "{advice}");
+        assert!(advice.contains("only if any client may pass"), "{advice}");
     }
 }

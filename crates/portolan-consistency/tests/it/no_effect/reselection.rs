@@ -12,6 +12,8 @@ pub(super) const BODY: &str =
 pub(super) const REQUIRED: &str =
     "[@ext.filters.http.ext_authz.v3.ExtAuthzPerRoute] { check_settings {} }";
 const SKIPPED: &str = "[@ext.filters.http.ext_authz.v3.ExtAuthzPerRoute] { disabled: true }";
+const LUA: &str = "[@ext.filters.http.lua.v3.Lua] {}";
+const ALWAYS: &str = "[@ext.filters.http.set_filter_state.v3.Config] { clear_route_cache: true }";
 const BY_BODY: &str = r#"dynamic_metadata { filter: "f" value { bool_match: true } }"#;
 const BY_HEADER: &str = r#"headers { name: "X-Team" }"#;
 
@@ -116,7 +118,7 @@ fn an_empty_filter_config_does_not_undo_a_skipped_filter() {
 }
 
 #[test]
-fn a_route_on_an_identity_header_is_reported_unless_a_filter_then_reselects() {
+fn a_route_on_an_identity_header_is_reported_unless_a_filter_certainly_reselects() {
     let routes = resource(
         &ROUTE,
         "r",
@@ -152,7 +154,9 @@ fn a_route_on_an_identity_header_is_reported_unless_a_filter_then_reselects() {
         (keys("x-team"), ADVISORY),
         (keys("x-other"), None),
         (filter("earlier", BODY) + &keys("x-team"), ADVISORY),
-        (keys("x-team") + &filter("later", BODY), None),
+        (keys("x-team") + &filter("later", BODY), ADVISORY),
+        (keys("x-team") + &filter("later", LUA), ADVISORY),
+        (keys("x-team") + &filter("later", ALWAYS), None),
         (passwords, ADVISORY),
         (tokens(""), ADVISORY),
         (tokens("clear_route_cache: true"), None),
@@ -164,5 +168,70 @@ fn a_route_on_an_identity_header_is_reported_unless_a_filter_then_reselects() {
             expected,
             "{filters}"
         );
+    }
+}
+
+#[test]
+fn a_route_on_the_header_of_an_api_key_override_is_reported() {
+    let keys = listener(&filter(
+        "keys",
+        "[@ext.filters.http.api_key_auth.v3.ApiKeyAuth] {}",
+    ));
+    for (header, expected) in [("x-team", ADVISORY), ("x-other", None)] {
+        let config = format!(
+            "[@ext.filters.http.api_key_auth.v3.ApiKeyAuthPerRoute] {{ forwarding {{ header: {header:?} }} }}"
+        );
+        let of_host = matching(&format!(r#"prefix: "/" {BY_HEADER}"#)) + &entry("keys", &config);
+        assert_eq!(
+            severity([keys.clone(), with_default("", &of_host)]),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_route_that_omits_a_filter_is_reported_if_another_route_needs_it() {
+    let with = |conditions: &str, own: &str| {
+        format!(r#"routes {{ match {{ prefix: "/" {conditions} }} {TO_WEB} {own} }}"#)
+    };
+    let public = with("", &omitted());
+    let (required, skipped) = (entry("authz", REQUIRED), entry("authz", SKIPPED));
+    let health = with("", &omitted()).replace(r#"prefix: "/""#, r#"path: "/health""#);
+    for (earlier, default, of_host, expected) in [
+        (BODY, "", with(BY_BODY, "") + &public, ERROR),
+        (BODY, "", with(BY_BODY, &required) + &public, ERROR),
+        (BODY, &*skipped, with(BY_BODY, &required) + &public, ERROR),
+        (BODY, &*skipped, with(BY_BODY, "") + &public, None),
+        (BODY, "", with(BY_BODY, &skipped) + &public, None),
+        (BODY, "", with(BY_BODY, "") + &with("", &skipped), None),
+        (BODY, "", with(BY_HEADER, "") + &public, ADVISORY),
+        (BODY, "", health.clone() + &with("", ""), ADVISORY),
+        (BODY, "", public.clone(), None),
+        (CORS, "", health + &with("", ""), None),
+    ] {
+        let routes = with_default(default, &of_host);
+        assert_eq!(severity([behind(earlier), routes]), expected, "{of_host}");
+    }
+    let without_rules = filter("authz", "[@ext.filters.http.rbac.v3.RBAC] {}");
+    let open = listener(&(filter("earlier", BODY) + &without_rules));
+    let routes = with_default("", &(with(BY_BODY, "") + &public));
+    assert_eq!(severity([open, routes]), ADVISORY);
+}
+
+#[test]
+fn a_host_that_omits_a_filter_is_reported_if_a_script_can_select_another_host() {
+    let public = host("*", &(route(TO_WEB) + &omitted()));
+    let private = host("private", &route(TO_WEB));
+    for (earlier, hosts, expected) in [
+        (LUA, public.clone() + &private, ADVISORY),
+        (LUA, public.clone() + &plain_hosts(40) + &private, ADVISORY),
+        (LUA, public.clone(), None),
+        (BODY, public + &private, None),
+    ] {
+        let routes = resource(&ROUTE, "r", &hosts);
+        assert_eq!(severity([behind(earlier), routes]), expected, "{hosts}");
+        let filters = filter("earlier", earlier) + &filter("authz", AUTHZ);
+        let inline = manager("in", &format!("route_config {{ {hosts} }} {filters}"));
+        assert_eq!(severity([inline]), expected, "{hosts}");
     }
 }
