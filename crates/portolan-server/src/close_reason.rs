@@ -29,7 +29,8 @@ pub enum CloseReason {
     NotAdmitted(StreamError),
     /// The source denied the node, for example because it belongs to no node group. The error determines the status.
     SourceDenied(StreamError),
-    /// The program [closed](crate::XdsServer::close_streams) the stream. The error determines the status.
+    /// The program [closed](crate::XdsServer::close_streams) the stream, or the server closed the connection instead of sending
+    /// a secret, because the client's certificate had expired. The error determines the status.
     Revoked(StreamError),
     /// The client had not sent its first request when a new stream [needed its place](crate::XdsServerBuilder::with_max_streams).
     /// Status `UNAVAILABLE`.
@@ -44,8 +45,7 @@ pub enum CloseReason {
         answered: bool,
     },
     /// The stream has reached its [maximum age](crate::XdsServerBuilder::with_max_stream_age). Status as for
-    /// [`Drained`](Self::Drained). Also the reason if the server closed the connection instead of sending a secret, because the
-    /// client's certificate had expired.
+    /// [`Drained`](Self::Drained).
     Expired {
         /// Whether the server sent a response on the stream.
         answered: bool,
@@ -63,12 +63,20 @@ pub enum CloseReason {
     Aborted,
 }
 
+const EXPIRED_CERTIFICATE: &str = "the client's certificate has expired";
+
 impl CloseReason {
+    pub(crate) fn expired_certificate() -> Self {
+        Self::Revoked(StreamError::unavailable(EXPIRED_CERTIFICATE))
+    }
+
     /// Whether the server closed the stream because it did not accept the client or one of its requests.
     pub(crate) fn is_denial(&self) -> bool {
         match self {
             Self::NoNode | Self::NotAdmitted(_) | Self::SourceDenied(_) | Self::Protocol(_) => true,
-            Self::Revoked(_) | Self::NoRequest | Self::Overloaded => true,
+            Self::NoRequest | Self::Overloaded => true,
+            // A client with an expired certificate is only asked to present its renewed one.
+            Self::Revoked(error) => error.reason() != EXPIRED_CERTIFICATE,
             // The end of a connection can look like a broken frame.
             Self::Unreadable(error) => !matches!(error, RequestError::Framing(_)),
             _ => false,

@@ -59,6 +59,6 @@ impl OpenStream {
         };
         self.server.log.closed_after_expiry(&self.info);
         connection.close();
-        Err(CloseReason::Expired { answered: false })
+        Err(CloseReason::expired_certificate())
     }
 }

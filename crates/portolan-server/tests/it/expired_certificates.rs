@@ -60,12 +60,15 @@ async fn the_connection_closes_instead_of_receiving_the_next_secret() {
         assert_ne!(response.type_url, SECRET.as_str());
     }
     let closed = async {
-        while connections.open() > 0 {
+        while connections.open() > 0 || xds.status().ended_streams("n").is_empty() {
             sleep(SECOND / 100).await;
         }
     };
     timeout(TOO_LONG, closed).await.unwrap();
     assert!(xds.refused_secrets().groups().is_empty());
+    let ended = xds.status().ended_streams("n");
+    let reason = ended[0].reason();
+    assert!(reason.contains("certificate has expired"), "{reason}");
 
     let renewed = authority.endpoint(address, Some(&authority.issue(&["n"])));
     let mut client = Delta::open(renewed.connect_lazy(), "n", &[]).await.unwrap();
