@@ -62,6 +62,17 @@ impl XdsServerBuilder {
         self
     }
 
+    /// For `portolan serve`. Grants secrets to a client with a certificate while `are_shared` holds for its node, although the node
+    /// chooses its group. The server asks before each response. The function must not panic.
+    #[doc(hidden)]
+    pub fn with_shared_secrets(
+        mut self,
+        are_shared: impl Fn(&Node) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.config.shared_secrets = Some(crate::config::SharedSecrets(Box::new(are_shared)));
+        self
+    }
+
     /// Sets whether the [admission check](Self::with_admission) applies to each request of a stream. Default: only to
     /// the first one.
     ///

@@ -2,6 +2,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_core::Node;
 use portolan_engine::{Claims, Variant};
 
 use crate::callbacks::Observers;
@@ -17,6 +18,7 @@ pub(crate) struct Config {
     pub(crate) observers: Observers,
     pub(crate) admission: Option<Arc<dyn BoxedAdmission>>,
     pub(crate) admission_per_request: bool,
+    pub(crate) shared_secrets: Option<SharedSecrets>,
     pub(crate) peer: PeerExtractor,
     pub(crate) features: FeaturesOf,
     pub(crate) transitions: TransitionsFor,
@@ -36,12 +38,22 @@ pub(crate) struct Config {
     pub(crate) drain_window: Duration,
 }
 
+/// Whether each client with a certificate may read the secrets of a node.
+pub(crate) struct SharedSecrets(pub(crate) Box<dyn Fn(&Node) -> bool + Send + Sync>);
+
+impl std::fmt::Debug for SharedSecrets {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SharedSecrets")
+    }
+}
+
 impl Default for Config {
     fn default() -> Self {
         Self {
             observers: Observers::default(),
             admission: None,
             admission_per_request: false,
+            shared_secrets: None,
             peer: PeerExtractor::default(),
             features: FeaturesOf::default(),
             transitions: TransitionsFor::default(),

@@ -21,14 +21,21 @@ pub(super) struct Binding {
     pub(super) patterns: Vec<Pattern>,
 }
 
+impl GroupBy {
+    /// The name of the field, and its value.
+    pub(super) fn of(self, node: &Node) -> (&'static str, &str) {
+        match self {
+            Self::Cluster => ("cluster", node.cluster()),
+            Self::Id => ("id", node.id()),
+        }
+    }
+}
+
 impl NodeHash for Binding {
     type Key = String;
 
     fn key(&self, node: &Node, peer: &Peer) -> Result<String, StreamError> {
-        let (field, group) = match self.field {
-            GroupBy::Cluster => ("cluster", node.cluster()),
-            GroupBy::Id => ("id", node.id()),
-        };
+        let (field, group) = self.field.of(node);
         let is_bound = |identity| {
             self.patterns
                 .iter()

@@ -5,10 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::{Arc, PoisonError, RwLock};
 
+use portolan::server::XdsServerBuilder;
 use portolan::translator::Withheld;
 
 use super::TlsArgs;
+use super::binding::GroupBy;
 use super::directory::Resources;
 use super::folder_groups::FolderGroups;
 use crate::folders::{Folders, GroupVerdict, Scope};
@@ -72,6 +75,46 @@ impl Exposure {
         Err(format!(
             "{files} contain secrets that {readers} could read; bind groups to client certificates with {flags}, or pass --trust-clients"
         ))
+    }
+}
+
+/// The groups whose own folder has had a secret since the start. On a loopback address, only local clients may read their secrets.
+///
+/// A group stays in the set, because a denial or a rollback can keep its old resources in service.
+#[derive(Debug, Default)]
+pub(super) struct PrivateGroups(RwLock<BTreeSet<String>>);
+
+impl PrivateGroups {
+    /// Call it before the group's resources are published.
+    pub(super) fn note(&self, group: &str, with_secrets: &BTreeSet<Scope>) {
+        if with_secrets.contains(&Some(group.to_owned())) {
+            self.add(group);
+        }
+    }
+
+    pub(super) fn note_all(&self, with_secrets: &BTreeSet<Scope>) {
+        for group in with_secrets.iter().flatten() {
+            self.add(group);
+        }
+    }
+
+    /// Lets each certificate read the secrets of the other groups, which are all from the shared files.
+    pub(super) fn sharing_others(
+        self: &Arc<Self>,
+        field: GroupBy,
+    ) -> impl FnOnce(XdsServerBuilder) -> XdsServerBuilder + use<> {
+        let groups = Arc::clone(self);
+        move |server| server.with_shared_secrets(move |node| !groups.has(field.of(node).1))
+    }
+
+    fn add(&self, group: &str) {
+        let mut groups = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        groups.insert(group.to_owned());
+    }
+
+    fn has(&self, group: &str) -> bool {
+        let groups = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        groups.contains(group)
     }
 }
 

@@ -175,3 +175,34 @@ async fn status_names_a_node_that_is_refused_its_secrets() {
     assert!(remedies > 0 && status.contains("\"site\""), "{status}");
     assert!(!status.contains("A change is held back"), "{status}");
 }
+
+/// Other systems have only one loopback address.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn on_loopback_a_certificate_reads_shared_secrets_and_only_local_clients_those_of_a_folder() {
+    let directory = directory();
+    let path = directory.path();
+    add_secret(path);
+    let authority = Authority::default();
+    let tls = mutual_tls(&authority);
+    let options = Vec::from_iter(tls.iter().map(String::as_str));
+    let server = Server::start_on("127.0.0.1:0", path, &options);
+    let identity = authority.issue(&["shop.example"]);
+    let open = async |from: u8| {
+        let endpoint = authority.endpoint(&server.address, Some(&identity));
+        let endpoint = endpoint.local_address(Some([127, 0, 0, from].into()));
+        let opened = Delta::open(endpoint.connect_lazy(), "bank", &[]).await;
+        let mut client = opened.unwrap();
+        client.subscribe(&SECRET, &["key"]);
+        assert_eq!(client.accept_names().await, ["key"]);
+        client
+    };
+    let (mut local, mut sidecar) = (open(1).await, open(6).await);
+
+    let own = GENERIC_SECRET.replace(r#""key""#, r#""own""#);
+    fs::write(path.join("bank/own.json"), own).unwrap();
+    local.subscribe(&SECRET, &["own"]);
+    while !local.accept_names().await.contains(&"own".to_owned()) {}
+    sidecar.subscribe(&SECRET, &["own"]);
+    assert!(sidecar.next().await.is_err());
+}

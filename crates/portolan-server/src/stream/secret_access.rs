@@ -84,15 +84,6 @@ impl SecretAccess {
             _ => Arc::clone(node),
         }
     }
-
-    /// Meaningful only after the source has opened the view.
-    fn is_granted(&self) -> bool {
-        match self {
-            Self::Granted => true,
-            Self::Authenticated(reads) => !reads.any(),
-            Self::Anonymous | Self::Refused => false,
-        }
-    }
 }
 
 /// Finds a secret among the resources with which a client without access resumes.
@@ -115,7 +106,7 @@ struct ResumedType {
 
 impl ResumedSecrets {
     pub(super) fn of(stream: &OpenStream) -> Option<Box<Self>> {
-        (!stream.secret_access.is_granted()).then(Box::default)
+        (!stream.has_secret_access()).then(Box::default)
     }
 
     pub(super) fn note_request(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
@@ -182,16 +173,31 @@ impl ResumedSecrets {
 }
 
 impl OpenStream {
+    /// Meaningful only after the source has opened the view.
+    fn has_secret_access(&self) -> bool {
+        match &self.secret_access {
+            SecretAccess::Granted => true,
+            SecretAccess::Authenticated(reads) => !reads.any() || self.has_only_shared_secrets(),
+            SecretAccess::Anonymous | SecretAccess::Refused => false,
+        }
+    }
+
+    fn has_only_shared_secrets(&self) -> bool {
+        let rule = self.server.config.shared_secrets.as_ref();
+        rule.zip(self.info.node())
+            .is_some_and(|(are_shared, node)| are_shared.0(node))
+    }
+
     /// Ends the report of an earlier refusal, if the node now has access.
     pub(super) fn note_admitted(&self) {
-        if self.secret_access.is_granted() {
+        if self.has_secret_access() {
             self.server.refused_secrets.forget(&self.info);
         }
     }
 
     /// Fails if the response would give a secret to a client without access, or with an expired certificate.
     pub(super) fn check_secret_access(&mut self, response: &Response) -> Result<(), CloseReason> {
-        if self.secret_access.is_granted() {
+        if self.has_secret_access() {
             return self.check_certificate_expiry(response);
         }
         let mut resources = response.resources.iter();
