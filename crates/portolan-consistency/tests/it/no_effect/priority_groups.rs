@@ -53,7 +53,7 @@ fn an_override_can_be_for_the_upstream_filter_of_a_failovers_backend() {
     // The builders find the options only under their usual key.
     let usual_key = r#"key: "envoy.extensions.upstreams.http.v3.HttpProtocolOptions""#;
     let backend = protocol(&filter("headers", MUTATION)).replace(r#"key: "http""#, usual_key);
-    for (key, count) in [("headers", 0), ("haeders", 1)] {
+    for (key, count) in [("headers", 0), ("other", 1)] {
         let report = check_failover(&all_checks(), &entry(key, MUTATION_OF_ROUTE), &backend);
         let advisories = report.advisories();
         assert_eq!(advisories.len(), count, "{key}: {advisories:?}");
