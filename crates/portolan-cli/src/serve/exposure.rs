@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex};
 
+use portolan::core::internal::lock;
 use portolan::server::XdsServerBuilder;
 use portolan::translator::Withheld;
 
@@ -82,7 +83,7 @@ impl Exposure {
 ///
 /// A group stays in the set, because a denial or a rollback can keep its old resources in service.
 #[derive(Debug, Default)]
-pub(super) struct PrivateGroups(RwLock<BTreeSet<String>>);
+pub(super) struct PrivateGroups(Mutex<BTreeSet<String>>);
 
 impl PrivateGroups {
     /// Call it before the group's resources are published.
@@ -108,13 +109,11 @@ impl PrivateGroups {
     }
 
     fn add(&self, group: &str) {
-        let mut groups = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        groups.insert(group.to_owned());
+        lock(&self.0).insert(group.to_owned());
     }
 
     fn has(&self, group: &str) -> bool {
-        let groups = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        groups.contains(group)
+        lock(&self.0).contains(group)
     }
 }
 

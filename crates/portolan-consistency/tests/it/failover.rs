@@ -1,5 +1,7 @@
 //! The missing clusters of a failover under the default checks.
 
+#![expect(clippy::unwrap_used, reason = "fixtures fail by panicking")]
+
 use std::sync::Arc;
 
 use portolan_consistency::{Checker, Checks, Policy};

@@ -50,7 +50,7 @@ impl OpenStream {
         };
         let is_valid = SystemTime::now() <= certificate.expires;
         let mut resources = response.resources.iter();
-        if is_valid || !resources.any(|resource| is_confidential(resource)) {
+        if is_valid || !resources.any(is_confidential) {
             return Ok(());
         }
         let Some(connection) = &certificate.connection else {

@@ -1,5 +1,7 @@
 //! The clusters of a `priority_group` specifier are known, and so are those of a failover.
 
+#![expect(clippy::unwrap_used, reason = "fixtures fail by panicking")]
+
 use portolan_consistency::{Checks, FindingKind, Report};
 use portolan_core::Resource;
 use portolan_core::well_known::ROUTE;
