@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // This wait lasts until its deadline, because one proxy does not answer.
     plane.publish("red.example").await?;
-    let report = publisher.wait(fleet, Duration::from_secs(1));
+    let report = publisher.wait(fleet, Duration::from_secs(5));
     decide("green", &report.await?);
     Ok(())
 }
