@@ -39,6 +39,7 @@ mod sparse;
 #[cfg(all(feature = "schema", feature = "steering"))]
 mod stale_hosts;
 mod stuck;
+#[cfg(all(feature = "schema", feature = "steering"))]
 mod tenants;
 #[cfg(feature = "testing")]
 mod testing;
