@@ -120,7 +120,7 @@ pub(super) async fn reselected_routes(envoy: &Path) -> Result<(), TestError> {
         .with_filter("rbac", &build::rbac::<&str>([]));
     // The evaluator cannot predict a forwarded request behind a script.
     let open = build::direct_response("/", 200, "");
-    setup.host.routes.insert(guards.len(), open);
+    setup.host.routes[guards.len()] = open;
     for (name, ..) in &guards {
         setup.host = setup.host.without_filter(*name);
     }

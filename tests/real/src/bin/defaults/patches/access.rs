@@ -87,7 +87,7 @@ pub(super) async fn filters(envoy: &Path) -> Result<(), TestError> {
     let mut out = Snapshot::builder();
     out.add(&build::static_cluster("echo", [backend.address()]))?
         .add(&build::route_configuration("routes", [host]).without_filter("deny"))?
-        .add(&Secret::default().with_yaml(line("provide a generic secret")?)?)?;
+        .add(&Secret::default().with_yaml(line("provide a generic secret as YAML")?)?)?;
     add_listener(&mut out, "http", manager)?;
     let proxy = Proxy::start(envoy, &out.build()).await?;
 
