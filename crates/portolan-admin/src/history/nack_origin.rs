@@ -1,7 +1,7 @@
 //! Traces a NACK to the change that introduced it.
 //!
 //! Nodes ACK `a`, and NACK a route configuration of `x`. Then `y` edits another route in it, and is NACKed too. The newest change of
-//! the resource is harmless. So the search starts at what the nodes last ran, and takes the first change after that.
+//! the resource is harmless. The search therefore starts at what the nodes last ran, and takes the first change after that.
 
 use std::cmp::Reverse;
 

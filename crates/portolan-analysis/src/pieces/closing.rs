@@ -1,7 +1,7 @@
 //! Closes virtual hosts and filter chains whose old version must not serve any longer.
 //!
 //! The closed version of the host `blog` is named `portolan.withheld/blog`, and has its domains but no routes. It still counts as the
-//! piece `blog`. So it keeps its claims like any published member, and stays closed for as long as the piece is held, also in a store.
+//! piece `blog`. It therefore keeps its claims like any published member, and stays closed for as long as the piece is held, also in a store.
 
 use std::collections::{BTreeMap, BTreeSet};
 

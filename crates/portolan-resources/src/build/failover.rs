@@ -268,7 +268,8 @@ mod tests {
     #[test]
     fn only_other_backends_or_credential_headers_rename_the_clusters() {
         let with_key = |header, secret| eds_cluster("a").with_credential(header, secret);
-        let (a, b) = (with_key("authorization", "key"), eds_cluster("b"));
+        let a = with_key("authorization", "key");
+        let b = eds_cluster("b");
         let before = names([&a, &b]);
         assert_eq!(before.len(), 3);
         assert_eq!(

@@ -4,7 +4,7 @@
 //! route configuration. Deleting `admin` leaves `all` unchanged, but sends it connections that used to pass other rules.
 //!
 //! Connections that did not reach these routes before are harmless if their clients could already reach the same filters under another
-//! server name, which a client chooses freely. So the chain for a further certificate changes nothing.
+//! server name, which a client chooses freely. The chain for a further certificate therefore changes nothing.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -49,7 +49,7 @@ pub(super) fn changed_requirements(old: &[u8], new: &[u8]) -> Option<Requirement
 
 /// Whether a host or a route configuration may name this requirement.
 ///
-/// An override can be in a route, a weighted cluster or a match tree, and can be wrapped or a `TypedStruct`. So any string with this
+/// An override can be in a route, a weighted cluster or a match tree, and can be wrapped or a `TypedStruct`. For that reason, any string with this
 /// value counts.
 pub(super) fn may_use(message: &[u8], requirement: &[u8]) -> bool {
     let mut field = Vec::new();

@@ -245,7 +245,8 @@ impl<'a> Judge<'a> {
     }
 
     fn omitted_filter(&mut self, omission: &Omission, around: Surroundings<'_>) -> Option<Fault> {
-        let (resource, key) = (self.resource, &omission.key);
+        let resource = self.resource;
+        let key = &omission.key;
         omission.fault(around.filters, around.switches, || {
             // The other hosts from VHDS are unknown.
             if *resource.type_url() != ROUTE {

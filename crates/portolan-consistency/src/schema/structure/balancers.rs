@@ -258,7 +258,8 @@ fn replaced_fields(cluster: Body<'_>, common: Body<'_>, reporter: &mut Reporter<
 }
 
 fn typed_policy(policies: Body<'_>, reporter: &mut Reporter<'_>) {
-    let (is_empty, add_one) = ("must list a policy", "add one, such as RoundRobin");
+    let is_empty = "must list a policy";
+    let add_one = "add one, such as RoundRobin";
     if !policies.has(POLICIES) {
         return reporter.envoy(TYPED_POLICY.0, is_empty, add_one);
     }
