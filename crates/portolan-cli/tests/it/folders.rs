@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -202,6 +203,30 @@ async fn a_folder_that_keeps_changing_delays_no_other_one() {
     write(path, "edge/a.yaml", &["web", "api"]);
     assert_eq!(edge.accept_names().await, ["api"]);
     fs::rename(path.join("busy"), path.join(".busy")).unwrap();
+    writer.join().unwrap();
+}
+
+#[tokio::test]
+async fn a_file_that_is_replaced_all_the_time_does_not_stop_its_folder() {
+    let files = directory(&[("edge/busy.yaml", "[]")]);
+    let folder = files.path().join("edge");
+    write(&folder, "a.yaml", &["web"]);
+    let server = Server::start(files.path());
+    let mut edge = server.client("edge").await;
+    assert_eq!(edge.accept_names().await, ["web"]);
+
+    let (stop, stopped) = mpsc::channel::<()>();
+    let busy = folder.clone();
+    let writer = thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+            write(&busy, ".new", &["discovered"]);
+            fs::rename(busy.join(".new"), busy.join("busy.yaml")).unwrap();
+        }
+    });
+    assert_eq!(edge.accept_names().await, ["discovered"]);
+    write(&folder, "a.yaml", &["web", "api"]);
+    assert_eq!(edge.accept_names().await, ["api"]);
+    drop(stop);
     writer.join().unwrap();
 }
 
