@@ -1,3 +1,4 @@
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -11,6 +12,9 @@ const MAX_AWAITED: usize = 3;
 
 /// Maximum number of earlier responses whose times a status keeps.
 const MAX_OVERTAKEN: usize = 16;
+
+/// Maximum number of different messages whose first times a NACK keeps.
+const MAX_MESSAGES: usize = 8;
 
 /// The status of one type on a stream.
 #[derive(Clone, Debug)]
@@ -99,7 +103,7 @@ impl TypeStatus {
     pub(super) fn reject(&mut self, mut rejection: RejectionStatus) {
         self.note_answer(rejection.response.nonce);
         if let Some(last) = &self.rejection {
-            rejection.since = last.since;
+            rejection.follow(last);
         }
         self.rejection = Some(rejection);
     }
@@ -259,6 +263,8 @@ pub struct RejectionStatus {
     code: i32,
     message: Arc<str>,
     since: SystemTime,
+    /// The [digest](message_digest) and the first time of each message since then. The present one is first.
+    messages: Arc<[(u64, SystemTime)]>,
 }
 
 impl RejectionStatus {
@@ -269,7 +275,19 @@ impl RejectionStatus {
             code,
             message: message.into(),
             since,
+            messages: Arc::new([(message_digest(message), since)]),
         }
+    }
+
+    /// Continues the last NACK of the type. A message keeps its first time when it returns, because another fault may have hidden it.
+    fn follow(&mut self, last: &Self) {
+        self.since = last.since;
+        let own = self.messages[0];
+        let earlier = last.messages.iter().copied();
+        let present = earlier.clone().find(|(digest, _)| *digest == own.0);
+        let others = earlier.filter(|(digest, _)| *digest != own.0);
+        let all = [present.unwrap_or(own)].into_iter().chain(others);
+        self.messages = all.take(MAX_MESSAGES).collect();
     }
 
     /// The last NACKed response.
@@ -303,4 +321,25 @@ impl RejectionStatus {
     pub fn since(&self) -> SystemTime {
         self.since
     }
+
+    /// The time of the first NACK with this message, which is not before [`since`](Self::since).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn message_since(&self) -> SystemTime {
+        self.messages[0].1
+    }
+}
+
+/// Equal for two messages that a harmless edit of the same invalid resource can cause.
+fn message_digest(message: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    // Such a message can quote the whole resource, which differs after each edit.
+    if !message.contains('{') {
+        // A new route or resource moves the invalid one to another index.
+        for part in message.split('[').flat_map(|part| part.split("index ")) {
+            let text = part.trim_start_matches(|c: char| c.is_ascii_digit());
+            text.hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
