@@ -18,7 +18,7 @@ use crate::admin::MAX_READERS;
 use crate::api::{
     ChangeCounts, DifferenceEnd, DifferenceJson, GroupJson, GroupProblemsJson, GroupsJson,
 };
-use crate::diagnoses::{Origins, lines, no_endpoints, titles};
+use crate::diagnoses::{Origins, lines, nacked_rollout, titles};
 use crate::findings::Findings;
 use crate::history::{Contents, Types};
 use crate::query::Query;
@@ -44,6 +44,9 @@ pub(crate) trait GroupStore: Debug + Send + Sync {
 
     /// The publications of a group, oldest first, or `None` if there is no such group.
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>>;
+
+    /// The [publications](Self::publications) of several groups. The search for a name visits all groups, so this does it once.
+    fn publications_of(&self, names: &HashSet<String>) -> Vec<(String, Vec<PastPublication>)>;
 
     /// Like [`publications`](Self::publications), but only those that changed the configuration. They reach further back.
     fn configurations(&self, name: &str) -> Option<Vec<PastPublication>>;
@@ -103,6 +106,20 @@ impl<K: GroupKey> GroupStore for SnapshotCacheWriter<K> {
 
     fn publications(&self, name: &str) -> Option<Vec<PastPublication>> {
         Some(Self::publications(self, &key_of(self, name)?))
+    }
+
+    fn publications_of(&self, names: &HashSet<String>) -> Vec<(String, Vec<PastPublication>)> {
+        let mut found = Vec::new();
+        if names.is_empty() {
+            return found;
+        }
+        for key in Self::groups(self) {
+            let name = self.group_name(&key);
+            if names.contains(&name) {
+                found.push((name, Self::publications(self, &key)));
+            }
+        }
+        found
     }
 
     fn configurations(&self, name: &str) -> Option<Vec<PastPublication>> {
@@ -270,14 +287,17 @@ pub(crate) async fn get(
         let origins = status
             .map(|status| status.origins(&name))
             .unwrap_or_default();
-        let no_endpoints = no_endpoints::diagnosis(&groups.origins, &name, &publications);
+        let mut types = nodes.iter().flat_map(NodeStatus::types);
+        let nacked_rollout = types
+            .find(|(_, ty)| ty.is_rejecting())
+            .and_then(|_| nacked_rollout::diagnosis(&groups.origins, &name));
         Ok(GroupDetails {
             problems: GroupProblemsJson {
                 problems: lines(
                     diagnoses
                         .iter()
                         .filter(|diagnosis| diagnosis.group.as_ref() == Some(&name))
-                        .chain(&no_endpoints),
+                        .chain(&nacked_rollout),
                 ),
             },
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),

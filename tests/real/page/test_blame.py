@@ -80,9 +80,10 @@ class BlameTest(ServeTest):
         return self.newest()
 
     def start_envoy(self, node):
-        """Only `edge-1` has a valid script in its environment."""
+        """Only `edge-1` has a valid script in its environment, and is marked as a canary."""
         port = self.server.xds.split(":")[1]
         command = [os.environ["PORTOLAN_BIN"], "bootstrap", f"--id={node}", "--cluster=edge", f"--port={port}"]
+        command.append(f"--metadata=role={'canary' if node == 'edge-1' else 'other'}")
         bootstrap = self.directory / f"{node}.yaml"
         bootstrap.write_bytes(subprocess.check_output(command))
         envoy = subprocess.Popen(
@@ -153,11 +154,25 @@ class BlameTest(ServeTest):
                 self.server.start()
                 self.page.goto("about:blank")
             self.open_group()
-            expect(self.row("Changed in")).to_contain_text(re.compile(f"{bad}.*1 later change"))
+            expect(self.row("Changed in")).to_contain_text(re.compile(f"{bad}.*1 other rejected change"))
             expect(self.difference()).to_contain_text("this is no script")
             expect(self.difference()).not_to_contain_text("7s")
             expect(self.cards).to_contain_text(f"--to={good}")
             self.assertIn(f"route routes, changed in {bad}", self.history())
+
+    def test_an_edit_that_repairs_one_nack_and_causes_another_is_blamed(self):
+        good = self.start_with_envoys()
+        self.break_route()
+        self.wait_for_nack("route")
+        del self.routes["cart"]["typed_per_filter_config"]
+        self.routes["search"] = {"direct_response": {"status": 200, "body": {"filename": "missing.html"}}}
+        second = self.edit()
+        self.open_group()
+        expect(self.row("Cause")).to_contain_text("missing.html")
+        expect(self.row("Changed in")).to_contain_text(second)
+        expect(self.difference()).to_contain_text("missing.html")
+        expect(self.cards).to_contain_text(f"--to={good}")
+        self.assertIn(f"route routes, changed in {second}", self.history())
 
     def test_without_steering_a_later_edit_is_not_blamed(self):
         self.server = self.new_server()
@@ -185,7 +200,7 @@ class BlameTest(ServeTest):
         self.assertIn(f"1 changed since {good}", self.history())
 
     def test_each_nack_has_its_own_resource_and_change(self):
-        self.start_with_envoys()
+        good = self.start_with_envoys()
         _, listener_change = self.add_listener_on_used_port()
         route_change = self.break_route()
         self.wait_for_nack("route")
@@ -197,6 +212,7 @@ class BlameTest(ServeTest):
             card = self.page.locator(".card", has_text=message)
             expect(self.row("Resource", card).locator("dd")).to_have_text(resource)
             expect(self.row("Changed in", card)).to_contain_text(change)
+            expect(card).to_contain_text(f"--to={good}")
             self.row("Changed in", card).get_by_role("link").click()
             expect(self.difference()).to_contain_text(field)
             expect(self.difference()).to_be_in_viewport()
@@ -230,7 +246,20 @@ class BlameTest(ServeTest):
             self.row("Last change").get_by_role("link", name=link).click()
             expect(self.difference().locator("ins")).to_have_text([value])
 
-    def test_a_used_cluster_without_endpoints_is_named(self):
+    def test_frequent_changes_of_endpoints_do_not_hide_a_route_edit(self):
+        self.start_with_envoys()
+        self.routes["root"]["route"]["cluster"] = "spare"
+        harmful = self.edit()
+        for number in range(1, 6):
+            self.clusters["web"] = [free_port()]
+            self.write_source()
+            wait_until(lambda number=number: len(self.server.get("groups/edge/history")["updates"]) == number)
+        self.open_group()
+        expect(self.row("Last change").locator("p")).to_contain_text([harmful, 'Changed the endpoints of "web"'])
+        expect(self.difference().locator("ins")).to_have_text(['"spare"'])
+        self.assertIn(f"The last other change is {harmful}", self.history())
+
+    def test_a_used_cluster_without_endpoints_is_named_everywhere_with_its_change(self):
         self.start_with_envoys()
         self.open_group()
         ports = self.clusters["web"]
@@ -238,7 +267,19 @@ class BlameTest(ServeTest):
         self.write_source()
         expect(self.cards.locator("h2")).to_have_text(["A cluster has no endpoints"])
         expect(self.row("Cause")).to_contain_text('the cluster "web" is in use')
-        self.assertIn('the cluster "web" is in use', self.status("edge"))
+        self.routes["search"]["route"]["timeout"] = "7s"
+        self.edit()
+        expect(self.difference()).to_contain_text("7s")
+        self.row("Changed in").get_by_role("link").click()
+        expect(self.row("Changed in").get_by_role("link")).to_have_text('Changed the endpoints of "spare", "web"')
+        expect(self.difference().locator("del").last).to_contain_text(str(ports[0]))
+        for arguments in [[], ["edge"]]:
+            self.assertIn('the cluster "web" is in use', self.status(*arguments))
+        self.go_to("Nodes")
+        expect(self.page.locator("#problems")).to_contain_text('the cluster "web" is in use')
+        expect(self.page.locator("#headline")).to_have_text("A cluster has no endpoints; 1 of 1 on the latest")
+        expect(self.page).to_have_title("A cluster has no endpoints; 1 of 1 on the latest")
+        self.open_group()
         self.clusters["web"] = ports
         self.write_source()
         expect(self.cards.locator("h2")).to_have_text(["Up to date"])
@@ -274,7 +315,20 @@ class BlameTest(ServeTest):
         expect(self.page.locator("#steering")).to_contain_text(warning)
         expect(self.page).to_have_title(self.page.locator("#headline").inner_text())
 
-    def test_a_step_whose_only_node_nacks_does_not_pass(self):
+    def test_a_rollout_whose_last_step_adds_only_nacking_nodes_completes_with_a_warning(self):
+        self.start_with_envoys("--rollout=role=canary", "--soak=1s", count=3)
+        self.routes["cart"]["typed_per_filter_config"] = script(environment_variable="SCRIPT")
+        bad = self.edit()
+        self.open_group()
+        title = "A rollout completed despite NACKs"
+        card = self.page.locator(".card", has_text=title)
+        expect(card).to_contain_text(f"nodes NACK {bad}, but its rollout did not reach the quorum of 3 NACKs")
+        expect(card.locator(".command").first).to_contain_text("portolan rollback")
+        self.assertIn(f"Warning: {title} in edge", self.status())
+        self.go_to("Nodes")
+        expect(self.page.locator("#problems")).to_contain_text(title)
+
+    def test_a_first_step_whose_only_node_nacks_does_not_pass(self):
         self.start_with_envoys("--rollout=50%", "--soak=1s")
         self.break_route()
         self.open_group()

@@ -21,6 +21,9 @@ pub struct HistoryJson {
     /// The last changes of endpoints, secrets and other types that a rollback leaves alone, newest first.
     #[serde(default)]
     pub updates: Vec<UpdateJson>,
+    /// Whether the newest configuration counts as the last change although `updates` has newer entries, because these are frequent.
+    #[serde(default)]
+    pub routine_updates: bool,
     /// The replicas that did not report their nodes.
     #[serde(default)]
     pub uncounted_replicas: Vec<String>,
@@ -41,11 +44,11 @@ pub struct NackJson {
     pub node_count: usize,
     #[serde(with = "crate::time")]
     pub since: SystemTime,
-    /// The first change of the resources that the nodes have not ACKed. `None` if it is not stored.
+    /// The change of the resources that the nodes first answered with their present message. `None` if it is not stored.
     pub changed_in: Option<EntryKey>,
-    /// The number of later changes to the same resources. One of them can be invalid too.
-    pub later_changes: usize,
-    /// The configuration that the nodes ran before `changed_in`.
+    /// The number of other changes to the same resources that the nodes have not ACKed. One of them can be invalid too.
+    pub other_changes: usize,
+    /// The target of a rollback: the last configuration before these changes, except for those that nodes have only NACKed.
     pub accepted: Option<ConfigId>,
 }
 

@@ -281,6 +281,9 @@ pub struct ProblemJson {
     pub other_reasons: Vec<NamedReason>,
     #[serde(with = "crate::time")]
     pub since: SystemTime,
+    /// For `no_endpoints`: the publication of the first group that caused it, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publication: Option<u64>,
     pub deletion: Option<String>,
     /// Whether endpoints and secrets are held back too. `None` if the cause does not affect them.
     pub frozen: Option<bool>,

@@ -37,10 +37,11 @@ pub(crate) fn lines<'a>(diagnoses: impl IntoIterator<Item = &'a Diagnosis>) -> V
     lines.into_values().map(|(line, _)| line).collect()
 }
 
-/// The title of the first problem of each group that has one, except for warnings.
+/// The title of the first problem of each group that has one. Of the warnings, only failing requests count.
 pub(crate) fn titles(diagnoses: &[Diagnosis]) -> BTreeMap<&str, &'static str> {
     let is_problem = |diagnosis: &&Diagnosis| {
-        !diagnosis.kind.is_warning() && diagnosis.kind != DiagnosisKind::Progress
+        diagnosis.kind == DiagnosisKind::NoEndpoints
+            || (!diagnosis.kind.is_warning() && diagnosis.kind != DiagnosisKind::Progress)
     };
     let diagnoses = diagnoses.iter().rev().filter(is_problem);
     diagnoses
@@ -60,6 +61,7 @@ fn line(first: &Diagnosis) -> ProblemJson {
         reason: first.reason.clone(),
         other_reasons: Vec::new(),
         since: first.since,
+        publication: first.publication,
         deletion: first.remedy.as_ref().and_then(|remedy| remedy.id.clone()),
         frozen: None,
         withheld: Vec::new(),

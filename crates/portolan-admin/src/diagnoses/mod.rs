@@ -10,11 +10,12 @@ mod kind;
 mod lines;
 #[cfg(feature = "metrics")]
 mod metrics;
-pub(crate) mod no_endpoints;
+pub(crate) mod nacked_rollout;
+mod no_endpoints;
 mod oversized;
 mod unreported;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -27,6 +28,7 @@ pub(crate) use self::diagnosis::Diagnosis;
 use self::extensions::ExtensionDiagnoses;
 pub(crate) use self::kind::DiagnosisKind;
 pub(crate) use self::lines::{lines, titles};
+use self::no_endpoints::EmptyClusters;
 use self::unreported::UnreportedClusters;
 use crate::findings::AdvisorySource;
 use crate::groups::{GroupStore, group_of};
@@ -40,6 +42,7 @@ pub(crate) struct Origins {
     pub(crate) steering: Option<Steering>,
     pub(crate) advisories: Option<AdvisorySource>,
     certificates: Arc<Certificates>,
+    empty_clusters: Arc<EmptyClusters>,
     extensions: Arc<ExtensionDiagnoses>,
     unreported: Arc<UnreportedClusters>,
 }
@@ -53,6 +56,7 @@ impl Origins {
             steering: None,
             advisories: None,
             certificates: Arc::default(),
+            empty_clusters: Arc::default(),
             extensions: Arc::default(),
             unreported: Arc::default(),
         }
@@ -87,6 +91,13 @@ impl Origins {
                 holds.map(|hold| Diagnosis::of_hold(&hold, steering, is_fleet_rolled_back)),
             );
         }
+        let held = diagnoses
+            .iter()
+            .filter_map(|diagnosis| diagnosis.group.as_deref());
+        let empty_clusters = self
+            .empty_clusters
+            .diagnoses(self, &HashSet::from_iter(held));
+        diagnoses.extend(empty_clusters);
         diagnoses.extend(self.certificates.diagnoses(self, SystemTime::now()));
         diagnoses.extend(self.extensions.diagnoses(self));
         diagnoses.extend(self.unreported.diagnoses(self, SystemTime::now()));

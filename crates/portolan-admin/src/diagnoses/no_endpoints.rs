@@ -1,13 +1,16 @@
-//! The clusters of one group that get requests, and have no endpoints.
+//! The clusters that get requests, and have no endpoints.
 //!
-//! The search reads the whole group, so only the route of that group runs it.
+//! Each reading of the fleet runs this search. It reads only the sets that have changed, and follows the references of a group only if
+//! one of its sets has a resource without endpoints.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use portolan_cache::PastPublication;
+use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
-use portolan_core::{Name, References, Resource, Snapshot};
+use portolan_core::{Name, References, Resource, ResourceSet, Snapshot, ValueId};
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};
 use prost::Message as _;
@@ -16,50 +19,176 @@ use super::{Diagnosis, DiagnosisKind, Origins};
 
 const MAX_NAMED: usize = 5;
 
-/// Takes the publications oldest first.
-pub(crate) fn diagnosis(
-    origins: &Origins,
-    group: &str,
-    publications: &[PastPublication],
-) -> Option<Diagnosis> {
-    let newest = publications.last()?.snapshot();
-    let references = origins.xds.references();
-    let mut empty = Vec::new();
-    for configuration in assigned(origins, group, newest) {
-        for name in used_clusters(&configuration, references) {
-            if let Some(cluster) = configuration.lookup(&CLUSTER, name).present()
-                && is_empty(cluster, newest, references)
-            {
-                empty.push(cluster.clone());
+type Names = BTreeSet<Name>;
+
+#[derive(Debug, Default)]
+pub(super) struct EmptyClusters(Mutex<Known>);
+
+/// The results of the last call.
+#[derive(Debug, Default)]
+struct Known {
+    /// The assignments without endpoints, or the clusters whose inline assignment has none.
+    by_set: HashMap<ValueId, Arc<Names>>,
+    /// Only the groups with such a resource.
+    by_group: HashMap<String, Search>,
+}
+
+#[derive(Debug)]
+struct Search {
+    newest: ValueId,
+    configurations: Vec<ValueId>,
+    clusters: Names,
+    diagnosis: Option<Diagnosis>,
+}
+
+impl EmptyClusters {
+    /// `held` are the groups whose nodes can have another configuration than the newest one.
+    pub(super) fn diagnoses(&self, origins: &Origins, held: &HashSet<&str>) -> Vec<Diagnosis> {
+        let Some(store) = &origins.groups else {
+            return Vec::new();
+        };
+        let references = origins.xds.references();
+        let mut known = lock(&self.0);
+        let mut earlier = std::mem::take(&mut *known);
+        let mut changed = HashSet::new();
+        for (group, newest) in store.snapshots() {
+            let mut empty_in = |set: Option<&ResourceSet>| {
+                let set = set?;
+                let names = known.by_set.entry(set.id()).or_insert_with(|| {
+                    let names = earlier.by_set.remove(&set.id());
+                    names.unwrap_or_else(|| Arc::new(without_endpoints(set, references)))
+                });
+                (!names.is_empty()).then(|| Arc::clone(names))
+            };
+            let configurations = assigned(origins, &group, &newest, held);
+            let assignments = empty_in(newest.set(&ENDPOINT));
+            let mut has_empty_resource = assignments.is_some();
+            for configuration in &configurations {
+                has_empty_resource |= empty_in(configuration.set(&CLUSTER)).is_some();
+            }
+            if !has_empty_resource {
+                continue;
+            }
+            let ids = Vec::from_iter(configurations.iter().map(Snapshot::id));
+            let last = earlier.by_group.get(&group);
+            if last.is_some_and(|last| last.newest == newest.id() && last.configurations == ids) {
+                known.by_group.extend(earlier.by_group.remove_entry(&group));
+                continue;
+            }
+            let mut clusters = Names::new();
+            for configuration in &configurations {
+                let inline = empty_in(configuration.set(&CLUSTER));
+                let mut empty = inline.as_deref().cloned().unwrap_or_default();
+                if let Some(assignments) = &assignments {
+                    empty.extend(clusters_of(assignments, configuration, references));
+                }
+                clusters.extend(used_among(&empty, configuration, references));
+            }
+            if !clusters.is_empty() {
+                changed.insert(group.clone());
+            }
+            let search = Search {
+                newest: newest.id(),
+                configurations: ids,
+                clusters,
+                diagnosis: None,
+            };
+            known.by_group.insert(group, search);
+        }
+        for (group, publications) in store.publications_of(&changed) {
+            if let Some(search) = known.by_group.get_mut(&group) {
+                let last = earlier.by_group.remove(&group);
+                let diagnosis = diagnosis(&search.clusters, &publications, last, references);
+                search.diagnosis = Some(diagnosis.in_group(&group));
             }
         }
+        let searches = known.by_group.values();
+        let mut diagnoses = Vec::from_iter(searches.filter_map(|search| search.diagnosis.clone()));
+        // The order is part of the fleet's `ETag`.
+        diagnoses.sort_unstable_by(|a, b| a.group.cmp(&b.group));
+        diagnoses
     }
-    let first = empty.first()?;
-    let was_empty = |past: &&PastPublication| {
-        let cluster = past.snapshot().lookup(&CLUSTER, first.name()).present();
-        cluster.is_some_and(|cluster| is_empty(cluster, past.snapshot(), references))
+}
+
+/// Takes the publications oldest first.
+fn diagnosis(
+    clusters: &Names,
+    publications: &[PastPublication],
+    last: Option<Search>,
+    references: &dyn References,
+) -> Diagnosis {
+    let onset = onset(clusters, publications, references);
+    // Other endpoints soon push the onset out of the stored publications. The last search knows it, unless there is a gap in between.
+    let is_continued = |last: &Search| {
+        let mut snapshots = publications.iter().map(PastPublication::snapshot);
+        last.clusters == *clusters && snapshots.any(|snapshot| snapshot.id() == last.newest)
     };
-    let oldest = publications.iter().rev().take_while(was_empty).last();
-    let since = oldest.or_else(|| publications.last())?.published();
-    let names = BTreeSet::from_iter(empty.iter().map(|cluster| cluster.name().as_str()));
-    let named = Vec::from_iter(names.iter().take(MAX_NAMED).map(|name| format!("{name:?}")));
-    let mut list = named.join(", ");
+    if onset.is_none()
+        && let Some(diagnosis) = last.filter(is_continued).and_then(|last| last.diagnosis)
+    {
+        return diagnosis;
+    }
+    let (publication, latest) = onset.unzip();
+    // A service that was scaled to zero long ago must not hide the one that has just lost its endpoints.
+    let mut names = Vec::from_iter(clusters);
+    names.sort_by_key(|name| latest.as_ref().is_none_or(|latest| !latest.contains(*name)));
+    let named = names.iter().take(MAX_NAMED);
+    let mut list = Vec::from_iter(named.map(|name| format!("{:?}", name.as_str()))).join(", ");
     if names.len() > MAX_NAMED {
         list += &format!(" and {} more", names.len() - MAX_NAMED);
     }
     let reason = match names.len() {
-        1 => format!("the cluster {list} is in use, and has no endpoints"),
-        _ => format!("the clusters {list} are in use, and have no endpoints"),
+        1 => format!("the cluster {list} is in use, but has no endpoints"),
+        _ => format!("the clusters {list} are in use, but have no endpoints"),
     };
+    let first = publication.or_else(|| publications.first());
+    let since = first.and_then(PastPublication::published);
     let since = since.unwrap_or_else(SystemTime::now);
-    let diagnosis = Diagnosis::new(DiagnosisKind::NoEndpoints, "no_endpoints", &reason, since);
-    Some(diagnosis.in_group(group))
+    Diagnosis {
+        publication: publication.map(|past| past.generation().get()),
+        ..Diagnosis::new(DiagnosisKind::NoEndpoints, "no_endpoints", &reason, since)
+    }
+}
+
+/// The last publication that emptied some of these clusters, or began to send them requests. Also returns those clusters.
+fn onset<'a>(
+    clusters: &Names,
+    publications: &'a [PastPublication],
+    references: &dyn References,
+) -> Option<(&'a PastPublication, Names)> {
+    let mut newer = None::<(&PastPublication, Names)>;
+    let mut used = Names::new();
+    for past in publications.iter().rev() {
+        let snapshot = past.snapshot();
+        let has_same_users = |(newer, _): &(&PastPublication, Names)| {
+            let ids = users(snapshot).map(ResourceSet::id);
+            ids.eq(users(newer.snapshot()).map(ResourceSet::id))
+        };
+        if !newer.as_ref().is_some_and(has_same_users) {
+            used = used_among(clusters, snapshot, references);
+        }
+        let mut failing = used.clone();
+        failing.retain(|name| is_empty(name, snapshot, references));
+        if let Some((publication, failing_later)) = newer
+            && !failing_later.is_subset(&failing)
+        {
+            return Some((publication, &failing_later - &failing));
+        }
+        newer = Some((past, failing));
+    }
+    None
 }
 
 /// During a rollback or a rollout, nodes have other routes and clusters than the newest snapshot, but its endpoints.
-fn assigned(origins: &Origins, group: &str, newest: &Snapshot) -> Vec<Snapshot> {
+fn assigned(
+    origins: &Origins,
+    group: &str,
+    newest: &Snapshot,
+    held: &HashSet<&str>,
+) -> Vec<Snapshot> {
     let mut configurations = Vec::new();
-    if let Some(steering) = &origins.steering
+    if held.contains(group)
+        && let Some(steering) = &origins.steering
         && let Some(placement) = steering.placement(group)
     {
         for id in placement.canaries.into_iter().chain([placement.served]) {
@@ -72,45 +201,88 @@ fn assigned(origins: &Origins, group: &str, newest: &Snapshot) -> Vec<Snapshot> 
     configurations
 }
 
-/// Leaves out the members of aggregate clusters, which fail over to each other.
-fn used_clusters<'a>(
-    configuration: &'a Snapshot,
-    references: &dyn References,
-) -> BTreeSet<&'a Name> {
-    let mut used = BTreeSet::new();
-    for (url, set) in configuration.sets() {
-        if *url == CLUSTER {
-            continue;
+/// The sets that can send requests to a cluster. Aggregate clusters do not count, because their members fail over to each other.
+fn users(configuration: &Snapshot) -> impl Iterator<Item = &ResourceSet> {
+    let sets = configuration.sets();
+    sets.filter(|(url, _)| **url != CLUSTER && **url != ENDPOINT)
+        .map(|(_, set)| set)
+}
+
+fn used_among(clusters: &Names, configuration: &Snapshot, references: &dyn References) -> Names {
+    let mut used = Names::new();
+    for resource in users(configuration).flat_map(ResourceSet::iter) {
+        if used.len() == clusters.len() {
+            break;
         }
-        for resource in set.iter() {
-            for reference in resource.facts(references).references() {
-                if *reference.target() == CLUSTER && reference.gets_requests() {
-                    used.insert(reference.name());
-                }
+        for reference in resource.facts(references).references() {
+            let is_use = *reference.target() == CLUSTER && reference.gets_requests();
+            if is_use && clusters.contains(reference.name()) {
+                used.insert(reference.name().clone());
             }
         }
     }
     used
 }
 
-fn is_empty(cluster: &Resource, endpoints: &Snapshot, references: &dyn References) -> bool {
-    if let Some(name) = cluster.facts(references).references_to(&ENDPOINT).next() {
-        let assignment = endpoints.lookup(&ENDPOINT, name).present();
-        return assignment.is_some_and(|assignment| assignment.facts(references).is_empty());
+/// The EDS clusters that have these assignments.
+fn clusters_of(
+    assignments: &Names,
+    configuration: &Snapshot,
+    references: &dyn References,
+) -> Names {
+    let mut clusters = Names::new();
+    let set = configuration.set(&CLUSTER);
+    for cluster in set.into_iter().flat_map(ResourceSet::iter) {
+        let facts = cluster.facts(references);
+        let is_listed = |name| assignments.contains::<Name>(name);
+        if facts.references_to(&ENDPOINT).any(is_listed) {
+            clusters.insert(cluster.name().clone());
+        }
     }
-    let Ok(cluster) = Cluster::decode(cluster.body()) else {
+    clusters
+}
+
+fn without_endpoints(set: &ResourceSet, references: &dyn References) -> Names {
+    let empty = set
+        .iter()
+        .filter(|resource| lists_no_endpoints(resource, references));
+    empty.map(|resource| resource.name().clone()).collect()
+}
+
+fn is_empty(name: &Name, snapshot: &Snapshot, references: &dyn References) -> bool {
+    let Some(cluster) = snapshot.lookup(&CLUSTER, name).present() else {
         return false;
     };
-    let lists_endpoints = match cluster.cluster_discovery_type {
+    let listing = match cluster.facts(references).references_to(&ENDPOINT).next() {
+        Some(assignment) => snapshot.lookup(&ENDPOINT, assignment).present(),
+        None => Some(cluster),
+    };
+    listing.is_some_and(|resource| lists_no_endpoints(resource, references))
+}
+
+/// Whether an assignment has no endpoints, or a cluster has such an assignment inline. A static cluster without any assignment is the
+/// usual way to drop traffic on purpose.
+fn lists_no_endpoints(resource: &Resource, references: &dyn References) -> bool {
+    let facts = resource.facts(references);
+    if *resource.type_url() == ENDPOINT {
+        return facts.is_empty();
+    }
+    if facts.references_to(&ENDPOINT).next().is_some() {
+        return false;
+    }
+    let Ok(cluster) = Cluster::decode(resource.body()) else {
+        return false;
+    };
+    let uses_inline_endpoints = match cluster.cluster_discovery_type {
         None => true,
         Some(ClusterDiscoveryType::Type(kind)) => {
             kind == DiscoveryType::Static as i32 || kind == DiscoveryType::StrictDns as i32
         }
         Some(_) => false,
     };
-    let mut localities = cluster
-        .load_assignment
-        .iter()
-        .flat_map(|all| &all.endpoints);
-    lists_endpoints && localities.all(|locality| locality.lb_endpoints.is_empty())
+    uses_inline_endpoints
+        && cluster.load_assignment.is_some_and(|assignment| {
+            let mut localities = assignment.endpoints.iter();
+            localities.all(|locality| locality.lb_endpoints.is_empty())
+        })
 }

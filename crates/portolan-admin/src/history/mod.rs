@@ -41,8 +41,8 @@ pub use self::drains::drains_between;
 pub(crate) use self::drains::{DrainedListener, delayed_listeners, drained_listeners};
 pub use self::fields::fields_between;
 use self::nodes::GroupNodes;
+use self::updates::{are_routine, published_updates, steered_updates};
 pub(crate) use self::updates::{describe_updates, is_configuration};
-use self::updates::{published_updates, steered_updates};
 use crate::api::{ConfigurationJson, DifferenceEnd, DifferenceJson, HistoryJson, Reach};
 use crate::fleet::Fleet;
 use crate::groups::{GroupStore, label};
@@ -451,6 +451,7 @@ async fn list(
             steered: history.steered,
             entries: history.listing(&nodes),
             previous: history.previous().ok().map(|entry| entry.json.id),
+            routine_updates: are_routine(&updates, history.model().json.since),
             updates,
             nacks: history.trace(nacks),
             uncounted_replicas: nodes.uncounted_replicas,

@@ -2,6 +2,7 @@
 //!
 //! Nodes ACK `a`, and NACK a route configuration of `x`. Then `y` edits another route in it, and is NACKed too. The newest change of
 //! the resource is harmless. The search therefore starts at what the nodes last ran, and takes the first change after that.
+//! But if `y` changes the message of the NACK, it has repaired `x` or added a fault, so the search takes `y`.
 
 use std::cmp::Reverse;
 
@@ -55,7 +56,7 @@ impl History {
                 id: rows[origin.position].entry.json.id,
                 since: rows[origin.position].since(),
             }),
-            later_changes: origin.as_ref().map_or(0, |origin| origin.later_changes),
+            other_changes: origin.as_ref().map_or(0, |origin| origin.other_changes),
             accepted: origin.and_then(|origin| origin.accepted),
         }
     }
@@ -88,19 +89,23 @@ impl History {
                 // A new node rejects what others have run since this change. The change must cover each suspect.
                 return (changed == nack.resources.len()).then_some(Origin {
                     position,
-                    later_changes: 0,
+                    other_changes: 0,
                     accepted: None,
                 });
             }
         }
-        let position = changes.pop()?;
-        let accepted = self.last_ran(rows, position, is_witness);
+        let oldest = *changes.last()?;
+        let has_new_message = nack.message_since > nack.since;
+        let precedes_message = |at: &usize| rows[*at].since() <= nack.message_since;
+        let renewed = changes.iter().copied().find(precedes_message);
+        // A rollback replaces all types, so its target must not have a NACK of another type either. Only steering records those.
+        let accepted = self.last_ran(rows, oldest, false).filter(|_| self.steered);
         let accepted = accepted.map(|ran| rows[ran].entry).filter(|ran| {
             !ran.json.denied && suspects.count_changed(ran, rows[assigned].entry) > 0
         });
         Some(Origin {
-            position,
-            later_changes: changes.len(),
+            position: renewed.filter(|_| has_new_message).unwrap_or(oldest),
+            other_changes: changes.len() - 1,
             accepted: accepted.map(|ran| ran.json.id),
         })
     }
@@ -120,7 +125,7 @@ impl History {
 
 struct Origin {
     position: usize,
-    later_changes: usize,
+    other_changes: usize,
     accepted: Option<ConfigId>,
 }
 

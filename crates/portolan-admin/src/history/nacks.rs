@@ -38,6 +38,9 @@ pub(super) struct SeenNack {
     pub(super) resources: Vec<String>,
     #[serde(with = "crate::time")]
     pub(super) since: SystemTime,
+    /// The time of the first NACK with this message.
+    #[serde(with = "crate::time")]
+    pub(super) message_since: SystemTime,
     #[serde(with = "crate::time")]
     pub(super) connected_at: SystemTime,
 }
@@ -103,13 +106,13 @@ impl Histories {
                     reason.unwrap_or_default(),
                 );
                 let streams = alike.entry(key).or_default();
-                streams.push((rejection.since(), node.id(), stream));
+                streams.push((rejection, node.id(), stream));
             }
         }
         let mut nacks = Vec::new();
         for ((type_url, assigned, reason), streams) in alike {
-            let Some(&(since, node, stream)) = streams.iter().min_by_key(|(since, ..)| *since)
-            else {
+            let oldest = streams.iter().min_by_key(|(nack, ..)| nack.since());
+            let Some(&(rejection, node, stream)) = oldest else {
                 continue;
             };
             let mut ids = Vec::from_iter(streams.iter().map(|(_, id, _)| *id));
@@ -124,7 +127,8 @@ impl Histories {
                     node_count: ids.len(),
                 },
                 resources: Vec::new(),
-                since,
+                since: rejection.since(),
+                message_since: rejection.message_since(),
                 connected_at: stream.connected_since(),
             };
             let sample = Sample {

@@ -1,5 +1,7 @@
 //! The changes of endpoints, secrets and other types that are no part of a configuration.
 
+use std::time::{Duration, SystemTime};
+
 use portolan_cache::{CONFIGURATION, PastPublication};
 use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{LogLimit, Snapshot, TypeUrl};
@@ -11,6 +13,26 @@ use crate::type_names::type_name;
 
 /// The number of named resources of each type.
 const MAX_NAMES: usize = 3;
+
+/// So many updates within this time are routine, as when pods are replaced.
+const MIN_ROUTINE_UPDATES: usize = 5;
+const ROUTINE_PERIOD: Duration = Duration::from_secs(3600);
+
+/// Whether a configuration from this time is more likely to matter than the updates after it. Takes them newest first.
+///
+/// In a busy group, the newest change is always one of endpoints. That must not hide a recent edit of the configuration, which is rare.
+pub(super) fn are_routine(updates: &[UpdateJson], configured: SystemTime) -> bool {
+    let time = |position: usize| humantime::parse_rfc3339(updates.get(position)?.at.as_ref()?).ok();
+    let (Some(newest), Some(earlier)) = (time(0), time(MIN_ROUTINE_UPDATES - 1)) else {
+        return false;
+    };
+    let is_recent = |at| {
+        newest
+            .duration_since(at)
+            .is_ok_and(|age| age < ROUTINE_PERIOD)
+    };
+    is_recent(configured) && is_recent(earlier)
+}
 
 /// Whether a rollback or a rollout affects this type.
 pub(crate) fn is_configuration(url: &TypeUrl, steering: Option<&Steering>) -> bool {
@@ -28,8 +50,9 @@ pub(super) fn steered_updates(updates: &[PastUpdate]) -> Vec<UpdateJson> {
             _ => text += " and others",
         }
         if update.count > 1 {
-            let first = humantime::format_rfc3339_seconds(update.first);
-            text += &format!(", in {} changes since {first}", update.count);
+            let span = update.last.duration_since(update.first).unwrap_or_default();
+            let span = humantime::format_duration(Duration::from_secs(span.as_secs() + 1));
+            text += &format!(", {} times within {span}", update.count);
         }
         UpdateJson {
             publication: update.publication.unwrap_or_default(),
@@ -86,5 +109,32 @@ fn describe<'a>(url: &TypeUrl, names: impl Iterator<Item = &'a str>) -> String {
         url if *url == ENDPOINT => format!("the endpoints of {names}"),
         url if *url == SECRET => format!("the secret {names}"),
         url => format!("the {} {names}", type_name(url)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_frequent_updates_after_a_recent_configuration_are_routine() {
+        let minute = |minute: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(minute * 60);
+        let update = |at: &u64| UpdateJson {
+            publication: *at,
+            at: Some(crate::time::text(minute(*at))),
+            text: String::new(),
+        };
+        let cases: [(&[u64], u64, bool); 5] = [
+            (&[100, 99, 98, 97, 96], 99, true),
+            (&[100, 99, 98, 97], 99, false),
+            (&[100, 99, 98, 97, 30], 99, false),
+            (&[100, 99, 98, 97, 96], 30, false),
+            (&[100, 99, 98, 97, 96], 101, false),
+        ];
+        for (times, configured, expected) in cases {
+            let updates = Vec::from_iter(times.iter().map(update));
+            let found = are_routine(&updates, minute(configured));
+            assert_eq!(found, expected, "{times:?} after {configured}");
+        }
     }
 }

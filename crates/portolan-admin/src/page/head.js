@@ -2,7 +2,7 @@
 
 import * as address from "./address.js";
 import { h, render } from "./dom.js";
-import { problemsHeadline } from "./problems.js";
+import { failsRequests, problemsHeadline } from "./problems.js";
 import { count, duration, number, unknownNodes } from "./text.js";
 
 const headline = document.getElementById("headline");
@@ -29,13 +29,14 @@ export function showHeadline(summary, problems, unreachable) {
   shown = [summary, problems, unreachable];
   const nodes = Object.values(summary).reduce((sum, n) => sum + n, 0) - summary.disconnected;
   const problem = problemsHeadline(problems);
+  const failure = problem ? null : problems.find(failsRequests)?.title;
   const rollout = hasRollout ? "A rollout is in progress" : null;
   const gap = unreachable > 0 ? `${count(unreachable, "replica")} unreachable` : null;
   const part = (state, text) =>
     summary[state] > 0 && h(`a.${state}`, { href: address.link({ state }) }, text);
   const more = nodes > 0 ? "more " : "";
   const disconnected = part("disconnected", `${number(summary.disconnected)} ${more}disconnected`);
-  if (summary.latest === nodes && !problem && !rollout && !gap) {
+  if (summary.latest === nodes && !problem && !failure && !rollout && !gap) {
     render(headline, allOnLatest(nodes), disconnected && ["; ", disconnected]);
     liveTitle = nodes === 0 ? "Fleet: no nodes" : "Fleet: all on the latest";
     return;
@@ -44,6 +45,7 @@ export function showHeadline(summary, problems, unreachable) {
   const isSteered = summary.canary + summary.earlier > 0;
   const parts = [
     problem && h("span.nacking", problem),
+    failure && h("span.behind", failure),
     rollout,
     nodes === 0 && "no nodes are connected",
     nodes > 0 &&
@@ -66,7 +68,7 @@ export function showHeadline(summary, problems, unreachable) {
     headline,
     parts.filter(Boolean).map((each, index) => [index > 0 && "; ", each]),
   );
-  const hasOnlyGap = summary.latest === nodes && !rollout;
+  const hasOnlyGap = summary.latest === nodes && !failure && !rollout;
   liveTitle = problem ?? (hasOnlyGap ? gap : headline.textContent);
 }
 

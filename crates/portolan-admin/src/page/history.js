@@ -9,6 +9,7 @@ import { capitalize, number } from "./text.js";
  * @property {string} id
  * @property {string | null} label
  * @property {string} since
+ * @property {number | null} publication
  * @property {boolean} model
  * @property {boolean} served
  * @property {boolean} on_canaries
@@ -32,6 +33,7 @@ import { capitalize, number } from "./text.js";
  * @property {Entry[]} entries Newest first.
  * @property {string | null} previous
  * @property {Update[]} updates
+ * @property {boolean} routine_updates
  * @property {string[]} uncounted_replicas
  * @property {Nack[]} [nacks] Newest first.
  */
@@ -46,7 +48,7 @@ import { capitalize, number } from "./text.js";
  * @property {number} node_count
  * @property {string} since
  * @property {{ id: string, since: string } | null} changed_in
- * @property {number} later_changes
+ * @property {number} other_changes
  * @property {string | null} accepted
  */
 

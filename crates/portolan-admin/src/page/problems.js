@@ -16,6 +16,7 @@ import { badge, breakable, capitalize, count, number, plainCancellation, since }
  * @property {string} reason
  * @property {{ name: string, reason: string }[]} other_reasons
  * @property {string} since
+ * @property {number} [publication]
  * @property {string | null} deletion
  * @property {boolean | null} frozen
  * @property {string[]} withheld
@@ -94,6 +95,12 @@ export function problemsHeadline(problems) {
   if (!first) return null;
   return others.length > 0 ? `${first}, and ${count(others.length, "more problem")}` : first;
 }
+
+/**
+ * A warning beside which neither the fleet nor a group may look healthy.
+ * @param {Problem} problem
+ */
+export const failsRequests = ({ cause }) => cause === "no_endpoints";
 
 /** @param {{ text: string, until: string | null }} note */
 export const noteText = ({ text, until }) =>

@@ -7,12 +7,12 @@ import { h } from "./dom.js";
 import { fold } from "./fold.js";
 import { entryTitle, nackedEntry, newestUpdate, nodesOnOthers, shortId, withShortIds } from "./history.js";
 import { canResend, hasSecretFiles, isShortened, splitNack, tidyNack } from "./nack_text.js";
-import { CORRECT_FIRST, endpoints, isDenial, remedy } from "./problems.js";
+import { CORRECT_FIRST, endpoints, failsRequests, isDenial, remedy } from "./problems.js";
 import { quarantined, steps } from "./steering.js";
 import { ago, breakable, count, number, plainCancellation, since, unknownNodes } from "./text.js";
 import { entryLink, updateLink } from "./timeline.js";
 
-/** @import { Entry, History, Nack } from "./history.js" */
+/** @import { Entry, History, Nack, Update } from "./history.js" */
 /** @import { Problem } from "./problems.js" */
 
 /**
@@ -57,12 +57,8 @@ import { entryLink, updateLink } from "./timeline.js";
 const MAX_LISTED = 3;
 
 const CORRECT = "Correct the resource in the source, or revert the change there.";
-
-/**
- * A warning beside which the group must not look healthy.
- * @param {Problem} problem
- */
-const failsRequests = ({ cause }) => cause === "no_endpoints";
+const WAIT =
+  "Wait. The rollout continues by itself, and rolls back if a step fails. Fewer NACKs than the quorum do not stop it.";
 
 /**
  * The most urgent card first. There is at least one.
@@ -133,11 +129,35 @@ function lastChange(group) {
   const configuration = change(group, group.history?.entries[0]);
   const update = newestUpdate(group.history);
   if (!update) return configuration;
+  if (configuration && group.history?.routine_updates)
+    return [h("p", configuration), h("p", h("span.empty", "Newest of many updates: "), updated(group, update))];
   return [
-    h("p", updateLink(group, update, `Changed ${update.text}`), h("span.empty", " · ", ago(update.at))),
-    configuration && h("p", h("span.empty", "Before it: "), configuration),
+    h("p", updated(group, update)),
+    configuration && h("p", h("span.empty", "Newest configuration: "), configuration),
   ];
 }
+
+/**
+ * The change that caused a problem. One publication can have a configuration and an update.
+ * @param {Group} group
+ * @param {Problem} problem
+ */
+function origin(group, { publication }) {
+  if (publication === undefined) return h("p.empty", "The oldest stored publication already has this problem.");
+  const update = group.history?.updates.find((each) => each.publication === publication);
+  const entry = group.history?.entries.find((each) => each.publication === publication);
+  const links = [update && updated(group, update), change(group, entry)].filter(Boolean);
+  return links.length > 0 ? links.map((link) => h("p", link)) : `Publication ${publication}`;
+}
+
+/**
+ * @param {Group} group
+ * @param {Update} update
+ */
+const updated = (group, update) => [
+  updateLink(group, update, `Changed ${update.text}`),
+  h("span.empty", " · ", ago(update.at)),
+];
 
 /**
  * @param {Group} group
@@ -230,14 +250,14 @@ function nackMessage(reason) {
  * @param {Nack} nack
  */
 function nackCard(group, nack) {
-  const { type, resources, later_changes } = nack;
+  const { type, resources, other_changes } = nack;
   const entry = nackedEntry(group.history, nack);
   const messages = nack.reasons.map((report) => ({ ...report, reason: tidyNack(report.reason) }));
-  const later = `Edited again in ${count(later_changes, "later change")}, which can have a fault too.`;
+  const others = `Also edited in ${count(other_changes, "other rejected change")}, which can have a fault too.`;
   return card(nackHead(group, nack.node_count, nack.since), {
     Cause: causes(messages, nackMessage),
     Resource: resources.length > 0 && firstOf(resources, (name) => [`${type} `, h("b", name)]),
-    "Changed in": entry && [change(group, entry), later_changes > 0 && h("p.empty", later)],
+    "Changed in": entry && [change(group, entry), other_changes > 0 && h("p.empty", others)],
     "Next step": [h("p", CORRECT), undo(group, nack), retry(group, nack), checkStep(group)],
   });
 }
@@ -263,7 +283,7 @@ function retry({ name }, { type, reasons }) {
 function undo({ name, history }, { accepted, changed_in }) {
   if (!history?.steered) return noTokenHint();
   if (accepted)
-    return rollbackStep("To return to the configuration before that change now:", shortId({ id: accepted }), name);
+    return rollbackStep("To return to the last accepted configuration now:", shortId({ id: accepted }), name);
   return (
     changed_in &&
     h("p.empty", "To roll back, select a configuration from before that change below.")
@@ -301,7 +321,7 @@ function problemCard(group, problem) {
   const reason = withShortIds(problem.reason, group.history);
   return card(head, {
     Cause: parts?.length ? h("ul", parts.map(quarantined)) : [reason, ...others].map(quote),
-    "Last change": failsRequests(problem) && lastChange(group),
+    "Changed in": failsRequests(problem) && replica === null && origin(group, problem),
     Deletion: deletion !== null && h("code", deletion),
     "Next step": [h("p", problem.next_step), commands, checkStep(group)],
   });
@@ -427,7 +447,7 @@ function rolloutCard(group, rollout) {
     "Next step": [
       rollout.warning
         ? h("p", h("strong", rollout.warning), " Revert the change in the source, or cancel the rollout.")
-        : h("p", "Wait. The rollout continues by itself, and rolls back if a step fails."),
+        : h("p", WAIT),
       step("To undo it until the source changes again:", action("cancel-rollout", {}, group.name)),
       !rollout.warning && step("To skip the remaining steps:", action("complete-rollout", {}, group.name)),
       rollout.warning && noTokenHint(),

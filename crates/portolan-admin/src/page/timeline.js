@@ -78,7 +78,8 @@ function suspectOf({ history }) {
 }
 
 /**
- * The update in the address. Without a selection, the last change is open, unless the cards are about a configuration.
+ * The update in the address. Without a selection, the last change is open, unless it is routine or the cards are about a
+ * configuration.
  * @param {Group} group
  * @param {History} history
  * @param {Record<string, string>} current
@@ -89,7 +90,7 @@ function selectedUpdate(group, history, current) {
   if (current.newer || current.older || isSteering || suspectOf(group) || group.problems.some(isDenial))
     return undefined;
   const newest = newestUpdate(history);
-  return newest && publicationBefore(group, newest) ? newest : undefined;
+  return newest && !history.routine_updates && publicationBefore(group, newest) ? newest : undefined;
 }
 
 /**

@@ -104,25 +104,3 @@ async fn a_large_resource_is_abridged_unless_the_request_has_whole() {
         assert_eq!(hosts[7]["routes"][0]["route"]["cluster"], "new");
     }
 }
-
-#[tokio::test]
-async fn only_used_clusters_without_endpoints_are_a_warning_of_their_group() {
-    let bed = Bed::new();
-    let backend = std::net::SocketAddr::from(([127, 0, 0, 1], 80));
-    let routes =
-        ["eds", "static", "full"].map(|name| build::prefix_route(format!("/{name}"), name));
-    let host = build::virtual_host("all", ["*"], routes);
-    let mut resources = vec![build::route_configuration("r", [host]).to_resource()];
-    for name in ["eds", "unused"] {
-        resources.push(build::eds_cluster(name).to_resource());
-        resources.push(build::assignment(name, []).to_resource());
-    }
-    resources.push(build::static_cluster("static", []).to_resource());
-    resources.push(build::static_cluster("full", [backend]).to_resource());
-    bed.publish("edge", resources);
-    let problems = &bed.json("/api/v1/groups/edge").await["problems"];
-    let reason = r#"the clusters "eds", "static" are in use, and have no endpoints"#;
-    assert_eq!(problems[0]["reason"], reason);
-    assert_eq!(problems[0]["warning"], true);
-    assert_eq!(bed.json("/api/v1/fleet").await["problems"], json!([]));
-}

@@ -4,6 +4,7 @@
 
 mod agreement;
 mod bed;
+mod blame;
 mod certificates;
 mod client_status;
 mod commands;

@@ -47,6 +47,14 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
     for nack in &history.nacks {
         describe_nack(nack, &mut lines);
     }
+    if let Some(newest) = history.entries.first().filter(|_| history.routine_updates) {
+        lines.gap();
+        lines.add(format_args!(
+            "Endpoints or secrets change often. The last other change is {}, {} ago.",
+            newest.id,
+            age(newest.since, now)
+        ));
+    }
     for replica in &history.uncounted_replicas {
         lines.add(format_args!("Replica {replica} did not report its nodes."));
     }
@@ -112,11 +120,12 @@ fn describe_nack(nack: &NackJson, lines: &mut Lines) {
     if let Some(change) = nack.changed_in {
         line += &format!(", changed in {}", change.id);
     }
-    if nack.later_changes > 0 {
-        line += &format!(" and {}", count(nack.later_changes as u64, "later change"));
+    if nack.other_changes > 0 {
+        let others = count(nack.other_changes as u64, "other rejected change");
+        line += &format!(" and in {others}");
     }
     if let Some(accepted) = nack.accepted {
-        line += &format!("; the nodes ran {accepted} before");
+        line += &format!("; last accepted: {accepted}");
     }
     lines.gap();
     lines.add(line);

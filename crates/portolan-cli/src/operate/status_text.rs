@@ -324,6 +324,9 @@ fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
         }
         _ => lines.add(format_args!("  {}", problem.reason)),
     }
+    if let Some(number) = problem.publication.filter(|_| problem.group_count == 1) {
+        lines.add(format_args!("  This began with publication {number}."));
+    }
     for other in &problem.other_reasons {
         let separator = if other.name.is_empty() { "" } else { ": " };
         lines.add(format_args!("  {}{separator}{}", other.name, other.reason));

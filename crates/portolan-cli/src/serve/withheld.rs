@@ -34,6 +34,9 @@ pub(super) fn withheld(
         [None, ..] => reasons.push(format!(
             "the files have errors, so clients keep the previous resources; {error}"
         )),
+        [Some(name)] => reasons.push(format!(
+            "only the clients of the folder {name:?} keep the previous resources, because of errors; {error}"
+        )),
         names => reasons.push(format!(
             "only the clients of the folders {} keep the previous resources, because of errors; {error}",
             some_of(names.iter().flatten(), names.len())
