@@ -95,7 +95,7 @@ export function changedRequests(impact) {
   const rest = impact.omitted + Math.max(0, impact.changes.length - MAX_CHANGES);
   /** @param {RequestChange} change */
   const row = ({ kind, summary, request }) =>
-    h("div", h("dt", kind), h("dd", summary, h("code", breakable(request.curl))));
+    h("div", h("dt", kind.replaceAll("_", " ")), h("dd", summary, h("code", breakable(request.curl))));
   return [
     impact.changes.length === 0 && h("p.empty", "No affected request was found."),
     h("dl.explained", impact.changes.slice(0, MAX_CHANGES).map(row)),

@@ -72,7 +72,9 @@ async fn a_node_that_only_awaits_a_removal_has_acked_and_the_notes_name_the_rest
     assert_eq!(notes(&progress), [DRAIN, removal]);
     let fleet = bed.json("/api/v1/fleet").await;
     assert_eq!(notes(&fleet), [DRAIN, removal]);
-    assert_eq!(fleet["problems"], json!([]));
+    // The clusters of these tests are empty. Neither the drain nor the removal adds a problem.
+    assert_eq!(fleet["problems"][0]["cause"], "no_endpoints");
+    assert_eq!(fleet["problems"][1], json!(null));
     let group = bed.json("/api/v1/groups/edge").await;
     assert_eq!(group["publications"][0]["acked_by"], 1);
 }
