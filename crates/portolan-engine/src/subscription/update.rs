@@ -107,6 +107,7 @@ impl Subscription {
         if self.fingerprint == Some(fingerprint) {
             return Ok(SubscriptionUpdate::default());
         }
+        self.revision = self.revision.wrapping_add(1);
         let mut texts = Vec::with_capacity(names.len());
         for name in names {
             texts.push(Name::canonical(text(name, "resource_names")?));
@@ -147,6 +148,7 @@ impl Subscription {
             change.wildcard_requested = may_begin_legacy;
             return Ok(change);
         }
+        self.revision = self.revision.wrapping_add(1);
         let mut written = Vec::new();
         let requested = Listed::read(subscribe, |name, text| written.push((name.clone(), text)))?;
         let unsubscribed = Listed::read(unsubscribe, |_, _| {})?;

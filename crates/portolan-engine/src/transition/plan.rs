@@ -1,8 +1,10 @@
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 
+use super::warming::NewCluster;
 use crate::{Event, RemovalDelay, RemovalDelayEnd};
 
 /// The type and name of a resource.
@@ -23,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) events: Vec<Event>,
     /// Unchanged resources that the client must answer again before a removal can follow.
     pub(crate) resends: Vec<Key>,
+    /// If updates wait, the clusters to which the changed resources newly refer.
+    pub(super) new_clusters: BTreeMap<Name, NewCluster>,
 }
 
 impl Plan {
@@ -32,6 +36,7 @@ impl Plan {
             permitted: target.clone(),
             events: Vec::new(),
             resends: Vec::new(),
+            new_clusters: BTreeMap::new(),
         }
     }
 

@@ -83,6 +83,8 @@ struct Requested {
     newest: Option<Nonce>,
     nacked: NackedBatches,
     is_paced: bool,
+    /// The names that the client has subscribed to since the last response.
+    requested: BTreeSet<Name>,
 }
 
 impl ClientState for Requested {
@@ -105,6 +107,7 @@ impl ClientState for Requested {
         match self.delivered.holds_name(name, &self.subscription) {
             _ if self.nacked.contains(name) => Status::Nacked,
             false => Status::Unsent,
+            true if self.requested.contains(name) => Status::Unsent,
             true if in_flight.any(|(_, names)| names.contains(name)) => Status::InFlight,
             true => Status::Acked,
         }
@@ -138,6 +141,8 @@ pub(super) struct Bed {
     pub(super) resends: Vec<Name>,
     /// The number of turns that needed a plan.
     pub(super) plans: usize,
+    /// Otherwise each turn of a transition makes a new plan.
+    pub(super) keeps_plans: bool,
     client: Vec<Requested>,
     target: Snapshot,
     earlier: Earlier,
@@ -154,6 +159,7 @@ impl Bed {
             events: Vec::new(),
             resends: Vec::new(),
             plans: 0,
+            keeps_plans: true,
             client: Vec::new(),
             target: snapshot(words),
             earlier: Earlier(Vec::new()),
@@ -200,6 +206,7 @@ impl Bed {
             newest: None,
             nacked: NackedBatches::new(8),
             is_paced: false,
+            requested: BTreeSet::new(),
         };
         let claim = if claimed.is_empty() {
             Claim::Nothing
@@ -209,6 +216,21 @@ impl Bed {
         self.planner.add_type(&requested, claim);
         self.client.push(requested);
         self.client.sort_by_key(|state| state.resource_type.rank());
+    }
+
+    /// Subscribes to one name, and unsubscribes from another one of its type unless that is empty.
+    pub(super) fn resubscribe(&mut self, added: &str, removed: &str) -> String {
+        let [subscribe, unsubscribe] = [added, removed].map(|names| {
+            let names = names.split_whitespace();
+            Vec::from_iter(names.map(|name| Bytes::from(name.to_string())))
+        });
+        let state = self.requested(added);
+        let subscription = &mut state.subscription;
+        let update = subscription
+            .apply_delta(&subscribe, &unsubscribe, false)
+            .unwrap();
+        state.requested.extend(update.added.iter().cloned());
+        self.turn()
     }
 
     pub(super) fn publish(&mut self, words: &str) -> String {
@@ -239,6 +261,10 @@ impl Bed {
         self.turn()
     }
 
+    pub(super) fn has_in_flight(&mut self, letter: &str) -> bool {
+        !self.requested(letter).in_flight.is_empty()
+    }
+
     /// NACKs the oldest response of a type.
     pub(super) fn nack(&mut self, letter: &str) -> String {
         let requested = self.requested(letter);
@@ -259,6 +285,13 @@ impl Bed {
         self.turn()
     }
 
+    /// Lets time pass, whichever deadlines that ends, and then starts a turn.
+    pub(super) fn advance(&mut self, time: Duration) -> String {
+        self.now += time;
+        self.planner.expire(self.now);
+        self.turn()
+    }
+
     /// Lets time pass without a deadline.
     pub(super) fn pass(&mut self, seconds: u64) {
         self.now += Duration::from_secs(seconds);
@@ -266,6 +299,9 @@ impl Bed {
 
     /// Sends the permitted resources, and returns them. `?` marks those that the client keeps in an unknown version.
     pub(super) fn turn(&mut self) -> String {
+        if !self.keeps_plans {
+            self.planner.forget_plan();
+        }
         let mut permitted = self.target.clone();
         if let Some(plan) = self
             .planner
@@ -281,7 +317,9 @@ impl Bed {
             let Some(set) = permitted.set(state.resource_type.url()) else {
                 continue;
             };
-            let names: BTreeSet<_> = state.delivered.diff_to(set).names().cloned().collect();
+            let mut names: BTreeSet<_> = state.delivered.diff_to(set).names().cloned().collect();
+            let requested = core::mem::take(&mut state.requested).into_iter();
+            names.extend(requested.filter(|name| set.contains(name)));
             state.delivered.update(set, &[]);
             if !names.is_empty() {
                 self.sent += 1;

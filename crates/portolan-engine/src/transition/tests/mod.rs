@@ -1,6 +1,7 @@
 //! The planner without a session. Each step returns the permitted resources.
 
 mod bed;
+mod kept_plans;
 mod reconnects;
 mod unsubscriptions;
 
