@@ -2,8 +2,10 @@
 //!
 //! No function of the user runs under a lock of this file, and no run is dropped under one.
 
+pub(super) mod affected;
 pub(super) mod evaluation;
 mod lagging;
+pub(super) mod previous_uses;
 pub(super) mod reads;
 pub(super) mod run;
 
@@ -186,10 +188,11 @@ impl Graph {
         + Sync
         + 'static,
     ) -> Arc<Function> {
-        let (name, ..) = id;
+        #[cfg(test)]
+        super::repeated_calls_tests::count_lookup();
         let mut functions = lock(&self.functions);
         let known = functions.entry((id, role));
-        Arc::clone(known.or_insert_with(|| Function::new(name, role, call)))
+        Arc::clone(known.or_insert_with(|| Function::new(Some(id), role, call)))
     }
 
     /// `None` if no group has included a part with this function.
@@ -223,6 +226,8 @@ type Call =
 /// A function of the user, with its parts.
 pub(crate) struct Function {
     pub(crate) name: &'static str,
+    /// `None` for the function of a group.
+    id: Option<FunctionId>,
     role: Role,
     pub(crate) call: Box<Call>,
     pub(crate) removals: Mutex<Removals>,
@@ -233,7 +238,7 @@ pub(crate) struct Function {
 
 impl Function {
     pub(crate) fn new(
-        name: &'static str,
+        id: Option<FunctionId>,
         role: Role,
         call: impl Fn(&str, &Reader, &mut SnapshotBuilder) -> Result<Box<dyn Value>, BoxError>
         + Send
@@ -241,13 +246,18 @@ impl Function {
         + 'static,
     ) -> Arc<Self> {
         Arc::new(Self {
-            name,
+            name: id.map_or("group", |(name, ..)| name),
+            id,
             role,
             call: Box::new(call),
             removals: Mutex::default(),
             parts: Mutex::default(),
             affects_endpoints: AtomicBool::new(false),
         })
+    }
+
+    pub(crate) fn is(&self, id: FunctionId, role: Role) -> bool {
+        self.role == role && self.id == Some(id)
     }
 
     pub(crate) fn is_fallback(&self) -> bool {

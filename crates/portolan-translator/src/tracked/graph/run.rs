@@ -78,10 +78,7 @@ impl Run {
     }
 
     pub(crate) fn value<T: Clone + 'static>(&self) -> Result<T, PartError> {
-        match &self.outcome.0 {
-            Ok(value) => Ok(downcast::<T>(&**value).clone()),
-            Err(error) => Err(error.clone()),
-        }
+        self.outcome.value()
     }
 
     /// The names of its virtual hosts for the type of route configurations, and of its filter chains for that of listeners.
@@ -137,6 +134,13 @@ impl Use {
 }
 
 impl Outcome {
+    pub(crate) fn value<T: Clone + 'static>(&self) -> Result<T, PartError> {
+        match &self.0 {
+            Ok(value) => Ok(downcast::<T>(&**value).clone()),
+            Err(error) => Err(error.clone()),
+        }
+    }
+
     pub(crate) fn equals(&self, other: &Self) -> bool {
         if std::ptr::eq(self, other) {
             return true;
