@@ -48,6 +48,44 @@ impl Divided {
             .unwrap_or_else(|_| Self::undivided(Some(resource)))
     }
 
+    /// Divides only the fields between the equal ends of two versions. The same members differ as between the whole versions, and so
+    /// does the rest.
+    ///
+    /// `None` if that saves little, if a version is malformed, or if one of these members shares its name with one at the ends.
+    pub(super) fn of_difference(old: &Resource, new: &Resource) -> Option<[Self; 2]> {
+        let url = new.type_url();
+        let bodies = [old, new].map(Resource::body);
+        let old_fields = encoded_fields(&bodies[0])?;
+        let new_fields = encoded_fields(&bodies[1])?;
+        let pairs = old_fields.iter().zip(&new_fields);
+        let start = pairs.take_while(|(old, new)| old == new).count();
+        let [old_fields, new_fields] = [&old_fields, &new_fields].map(|all| &all[start..]);
+        let pairs = old_fields.iter().rev().zip(new_fields.iter().rev());
+        let end = pairs.take_while(|(old, new)| old == new).count();
+        let middles = [old_fields, new_fields].map(|fields| &fields[..fields.len() - end]);
+        // Many callers go on to divide the whole versions.
+        if middles[0].len() + middles[1].len() > (start + end) / 2 {
+            return None;
+        }
+
+        let [old, new] = middles.map(|fields| Self::read(url, &fields.concat().into()).ok());
+        let versions = [old?, new?];
+        let middle = start..start + middles[1].len();
+        for (position, field) in protobuf::fields(&bodies[1]).enumerate() {
+            if let (number, Value::Bytes(member)) = field.ok()?
+                && !middle.contains(&position)
+                && member_fields(url).iter().any(|at| at.1 == number)
+            {
+                let name = name_of(url, number, member).ok()?;
+                let name = name.strip_prefix(CLOSED).unwrap_or(&name);
+                if versions.iter().any(|side| side.members.contains_key(name)) {
+                    return None;
+                }
+            }
+        }
+        Some(versions)
+    }
+
     pub(super) fn undivided(resource: Option<&Resource>) -> Self {
         Self {
             rest: resource.map(Resource::body),
@@ -113,6 +151,11 @@ impl Member {
         wire::put_bytes(self.number, &self.body, &mut message);
         message.into()
     }
+}
+
+fn encoded_fields(body: &[u8]) -> Option<Vec<&[u8]>> {
+    let fields = protobuf::fields(body).encoded();
+    fields.map(|field| Some(field.ok()?.2)).collect()
 }
 
 /// Builds a resource with the name and the attributes of `like`.
@@ -189,4 +232,63 @@ fn name_of(url: &TypeUrl, number: u32, member: &[u8]) -> Result<Name, Malformed>
     }
     // Chains with the same server names can differ in their other matchers. A collision only makes two chains one piece.
     Ok(format!("({names})#{:08x}", fnv32(others)).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::{NoReferences, Snapshot};
+
+    use super::*;
+    use crate::pieces::Pieces;
+
+    /// A field of a route configuration. Few names recur, and few hosts are closed or malformed.
+    fn random_field(rng: &mut fastrand::Rng) -> Vec<u8> {
+        let mut name = format!("host-{}", rng.u8(..60)).into_bytes();
+        let mut number = INLINE_HOSTS.1;
+        match rng.u8(..200) {
+            0 => name.push(0xff),
+            1..10 => name = [CLOSED.as_bytes(), &name].concat(),
+            10..30 => number = 99,
+            _ => {}
+        }
+        let mut host = Vec::new();
+        wire::put_bytes(HOST_NAME.1, &name, &mut host);
+        wire::put_bytes(99, &[rng.u8(..2)], &mut host);
+        let mut field = Vec::new();
+        wire::put_bytes(number, &host, &mut field);
+        field
+    }
+
+    #[test]
+    fn the_difference_of_two_versions_has_the_same_changes_as_the_whole_versions() {
+        let mut shortcuts = 0;
+        for seed in 0..1_000 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let old = Vec::from_iter((0..20).map(|_| random_field(&mut rng)));
+            let mut new = old.clone();
+            let at = rng.usize(..18);
+            let removed = at..at + rng.usize(..3);
+            new.splice(removed, (0..rng.u8(..3)).map(|_| random_field(&mut rng)));
+            let [old, new] = [old, new].map(|fields| {
+                let routes = Resource::builder(ROUTE, "main", fields.concat());
+                routes.build().unwrap()
+            });
+            if let Some([old, new]) = Divided::of_difference(&old, &new) {
+                assert!(old.members.len() + new.members.len() <= 4);
+                shortcuts += 1;
+            }
+
+            let [old, new] = [old, new].map(|routes| {
+                let mut snapshot = Snapshot::builder();
+                snapshot.put_entry(routes);
+                snapshot.build()
+            });
+            let references = NoReferences::default();
+            let pieces = Pieces::new(&old, &new, &references);
+            let by_difference = pieces.changed(&ROUTE);
+            pieces.divided(&Piece::whole(&ROUTE, "main"));
+            assert_eq!(by_difference, pieces.changed(&ROUTE), "seed {seed}");
+        }
+        assert!(shortcuts > 300, "{shortcuts}");
+    }
 }
