@@ -50,6 +50,7 @@ mod locate;
 mod merge;
 mod misplaced;
 mod parse;
+mod partial_schema;
 mod patch;
 mod place;
 mod placeholders;

@@ -4,11 +4,15 @@ use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorError, DescriptorPool, MessageDescriptor};
 
+use crate::partial_schema;
+
 /// Message types by name: those of the xDS APIs, and those of the user.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Schema {
     /// Each set is a pool of its own, since the files of two sets can have equal names and different content.
     added: Vec<DescriptorPool>,
+    /// Whether the pool of a found type may lack other types of the xDS APIs.
+    is_partial: bool,
 }
 
 /// The newest Envoy release all of whose fields the schema has.
@@ -20,6 +24,14 @@ static XDS: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 impl Schema {
+    /// The types of the xDS APIs, of which only the found ones are decoded. That suffices to encode a message, but not to print one.
+    pub(crate) fn partial() -> Self {
+        Self {
+            added: Vec::new(),
+            is_partial: true,
+        }
+    }
+
     pub(crate) fn add(&mut self, set: &[u8]) -> Result<(), InvalidDescriptors> {
         self.added.push(DescriptorPool::decode(set)?);
         Ok(())
@@ -27,6 +39,12 @@ impl Schema {
 
     /// A message type by its full name. An added set has priority, since it can have a newer version of a type.
     pub(crate) fn find(&self, name: &str) -> Option<MessageDescriptor> {
+        if self.is_partial
+            && LazyLock::get(&XDS).is_none()
+            && let Some(message) = partial_schema::find(name)
+        {
+            return Some(message);
+        }
         self.pools().find_map(|pool| pool.get_message_by_name(name))
     }
 

@@ -105,7 +105,8 @@ fn field_hint(
         }
         None => newer_api_hint(origin).to_owned(),
     };
-    let is_of_envoy = Schema::pool() == message.parent_pool();
+    // A patch has no added types, but its own pool.
+    let is_of_envoy = origin == Origin::Patch || Schema::pool() == message.parent_pool();
     let version = if is_of_envoy {
         format!(" in Envoy {ENVOY_VERSION}")
     } else {

@@ -67,7 +67,7 @@ impl Input<'_> {
     /// message without loss.
     pub(super) fn compile(self, site: Site, full_name: &str, has_all_fields: fn(Vec<u8>) -> bool) {
         cache::compile_once(site, || {
-            let message = Schema::default().find(full_name)?;
+            let message = Schema::partial().find(full_name)?;
             let compiled = self.with_cheap_tree(|node| Compiled::new(&message, node))?;
             // This patch may have succeeded only because it sets a missing field to zero. prost would drop other values silently.
             let mut sample = Vec::new();
@@ -112,7 +112,7 @@ impl Target<'_> {
     }
 
     fn patched(self, node: &Node<'_>) -> Result<Vec<u8>, Fault> {
-        let schema = Schema::default();
+        let schema = Schema::partial();
         let name = self.full_name;
         let Some(message) = schema.find(name) else {
             return Err(Fault::new(format!("{name} is not a type of the xDS APIs")));

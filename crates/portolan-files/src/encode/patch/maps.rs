@@ -11,7 +11,6 @@ use super::LIST_HAS_ENTRIES;
 use super::path::Step;
 use super::present::{Change, Present, merged};
 use crate::encode::{Encoder, delimit};
-use crate::schema::Schema;
 use crate::tree::Node;
 
 /// The fields of the message for an entry of a map.
@@ -123,7 +122,9 @@ impl Encoder<'_> {
         let object = present.message(value::STRUCT_VALUE);
         if node.is_object() {
             let start = out.len();
-            let of_object = Schema::known("google.protobuf.Struct");
+            let pool = message.parent_pool();
+            let of_object = pool.get_message_by_name("google.protobuf.Struct");
+            let of_object = of_object.expect("one file declares `Value` and `Struct`");
             self.patch(&of_object, label, &object, node, out);
             delimit(value::STRUCT_VALUE, start, out);
         } else if object.is_empty() {
