@@ -4,7 +4,7 @@ use portolan_core::internal::protobuf::{self, Value};
 
 use super::location::{Location, Step};
 use super::messages::message_of;
-use super::plan::{Holds, Message};
+use super::plan::{Holds, Members, Message};
 use super::structure::{Body, Field};
 use super::wire;
 
@@ -19,17 +19,15 @@ pub(super) fn for_each_nested<'a>(
     mut visit: impl FnMut(&'static Message, Body<'a>, &Location<'_>),
 ) {
     let mut previous = None;
-    let mut position = 0;
+    // The elements of a repeated field need not be adjacent, so each field has its own count.
+    let mut counts = [0_u32; Members::BITS as usize];
     for (number, value) in protobuf::fields(body.as_bytes()).map_while(Result::ok) {
         let (Some(at), Value::Bytes(bytes)) = (plan.find(number, previous.unwrap_or(0)), value)
         else {
             continue;
         };
-        position = if previous == Some(at) {
-            position + 1
-        } else {
-            0
-        };
+        let position = counts[at] as usize;
+        counts[at] += 1;
         previous = Some(at);
         let field = &plan.fields[at];
         let inner = if plan.entry {
