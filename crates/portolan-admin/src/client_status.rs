@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use axum::Router;
 use futures_util::future::{join, join_all};
 use futures_util::{Stream, stream};
+use portolan_core::internal::body_len;
 use portolan_core::{Node, TypeUrl};
 use portolan_files::Printer;
 use portolan_server::{
@@ -274,7 +275,7 @@ fn matches(matcher: &NodeMatcher, id: &str) -> bool {
 fn bytes_of(holdings: &Holdings) -> usize {
     let resources = holdings.resources.iter();
     let resources = resources.filter_map(|held| held.resource.as_ref());
-    resources.map(|resource| resource.body().len()).sum()
+    resources.map(body_len).sum()
 }
 
 fn describe_node(node: &Node) -> core::Node {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::Uri;
+use portolan_core::internal::body_len;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, ROUTE, SCOPED_ROUTE, SECRET,
 };
@@ -38,7 +39,7 @@ pub(crate) async fn get(
     let types: Vec<_> = holdings.into_iter().flat_map(|(_, types)| types).collect();
     let resources = types.iter().flat_map(|ty| &ty.resources);
     let bodies = resources.filter_map(|held| held.resource.as_ref());
-    if bodies.map(|resource| resource.body().len()).sum::<usize>() > MAX_BYTES {
+    if bodies.map(body_len).sum::<usize>() > MAX_BYTES {
         return Err(Problem::invalid(
             "the configuration of this node is too large",
         ));

@@ -9,6 +9,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use portolan_core::internal::RouteFields;
 use portolan_core::internal::field_numbers::{route_configuration, virtual_host};
 use portolan_core::internal::protobuf::repeated;
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
@@ -276,14 +277,14 @@ fn rivals(routes: Option<&Resource>) -> BTreeMap<String, Claimant> {
 }
 
 fn has_vhds(routes: &Resource) -> bool {
-    repeated(&routes.body(), route_configuration::VHDS)
+    repeated(RouteFields::of(routes).outer(), route_configuration::VHDS)
         .next()
         .is_some()
 }
 
 fn inline_claims(routes: &Resource) -> BTreeMap<String, Claimant> {
     let mut claims = BTreeMap::new();
-    for (nth, host) in repeated(&routes.body(), route_configuration::VIRTUAL_HOSTS).enumerate() {
+    for (nth, host) in RouteFields::of(routes).hosts().enumerate() {
         let name = String::from_utf8_lossy(
             repeated(host, virtual_host::NAME)
                 .last()

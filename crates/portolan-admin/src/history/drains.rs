@@ -110,6 +110,9 @@ impl DrainJson {
         let Some(before) = &change.before else {
             return Vec::new();
         };
+        if change.type_url != LISTENER && change.type_url != FILTER_CHAIN {
+            return Vec::new();
+        }
         let after = change.after.as_ref().map(Resource::body);
         if after == Some(before.body()) {
             return Vec::new();
@@ -120,9 +123,6 @@ impl DrainJson {
                 listener: None,
                 filter_chain: name(),
             }];
-        }
-        if change.type_url != LISTENER {
-            return Vec::new();
         }
         let old = Listener::decode(before.body()).unwrap_or_default();
         // The listener of a gRPC client has no connections.

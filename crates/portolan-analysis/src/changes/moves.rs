@@ -9,8 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
+use portolan_core::internal::RouteFields;
 use portolan_core::internal::protobuf::{self, Value};
-use portolan_core::well_known::CLUSTER;
+use portolan_core::well_known::{CLUSTER, ROUTE};
 use portolan_core::{Diff, Name, References, Resource};
 
 use crate::references::schema::routing::ROUTE_MATCH;
@@ -74,7 +75,7 @@ impl Moves {
     pub fn between(old: &Resource, new: &Resource, references: &dyn References) -> Self {
         let mut moves = Self::default();
         if let Some(message) = schema::of_type(new.type_url())
-            && moves.compare(message, &old.body(), &new.body(), 0).is_ok()
+            && moves.compare_resources(message, old, new).is_ok()
         {
             return moves;
         }
@@ -143,6 +144,24 @@ impl Moves {
             shift.losing.clear();
         }
         Some(moves)
+    }
+
+    fn compare_resources(
+        &mut self,
+        message: &'static Message,
+        old: &Resource,
+        new: &Resource,
+    ) -> Result<(), Malformed> {
+        if *new.type_url() != ROUTE {
+            return self.compare(message, &old.body(), &new.body(), 0);
+        }
+        let [old, new] = [old, new].map(RouteFields::of);
+        self.compare_parts(
+            message,
+            &Parts::of_routes(&old)?,
+            &Parts::of_routes(&new)?,
+            0,
+        )
     }
 
     fn compare(
@@ -301,6 +320,17 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
+    fn of_routes(routes: &'a RouteFields<'_>) -> Result<Self, Malformed> {
+        let message = &schema::ROUTE_CONFIGURATION;
+        let mut parts = Self::of(message, routes.outer())?;
+        for (field, values) in message.fields.iter().zip(&mut parts.nested) {
+            if holds(field, &schema::HOST) {
+                *values = routes.hosts().collect();
+            }
+        }
+        Ok(parts)
+    }
+
     fn of(message: &'static Message, body: &'a [u8]) -> Result<Self, Malformed> {
         let mut parts = Self {
             shares: Shares::default(),
@@ -346,19 +376,17 @@ impl<'a> Parts<'a> {
 }
 
 /// Both lists without the values that they share at their start and at their end.
-pub(crate) fn without_equal_ends<'a, T: PartialEq>(
-    mut old: &'a [T],
-    mut new: &'a [T],
-) -> (&'a [T], &'a [T]) {
-    while !old.is_empty() && old.first() == new.first() {
-        old = &old[1..];
-        new = &new[1..];
-    }
-    while !old.is_empty() && old.last() == new.last() {
-        old = &old[..old.len() - 1];
-        new = &new[..new.len() - 1];
-    }
-    (old, new)
+pub(crate) fn without_equal_ends<'list, 'a>(
+    old: &'list [&'a [u8]],
+    new: &'list [&'a [u8]],
+) -> (&'list [&'a [u8]], &'list [&'a [u8]]) {
+    // A shared virtual host has one address, so its bytes need no comparison.
+    let is_equal = |(old, new): &(&&[u8], &&[u8])| std::ptr::eq(**old, **new) || old == new;
+    let start = old.iter().zip(new).take_while(is_equal).count();
+    let (old, new) = (&old[start..], &new[start..]);
+    let from_end = old.iter().rev().zip(new.iter().rev());
+    let end = from_end.take_while(is_equal).count();
+    (&old[..old.len() - end], &new[..new.len() - end])
 }
 
 /// Identifies a value among those of a repeated field. The first field is the match of a route or filter chain, the name of a virtual

@@ -8,14 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::internal::protobuf;
+use portolan_core::internal::RouteFields;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Reference, Resource};
 
 use super::paths::{Depth, Stop, is_backend};
 use super::{DECIDING, NEW, OLD, Piece, Pieces};
 use crate::references::schema::{
-    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, INLINE_HOSTS, LISTENER_TUNING, NAMED_CLUSTERS, ROUTE_ACTION,
+    CHOSEN_CLUSTERS, CLUSTER_WEIGHTS, LISTENER_TUNING, NAMED_CLUSTERS, ROUTE_ACTION,
     ROUTE_ACTION_FIELD, ROUTES, WEIGHT_HEADER,
 };
 use crate::references::shares::chooses_cluster;
@@ -305,7 +305,7 @@ impl Pieces<'_> {
         let mut versions = [OLD, NEW]
             .into_iter()
             .filter_map(|side| self.resource(side, piece));
-        versions.any(|routes| protobuf::repeated(&routes.body(), INLINE_HOSTS.1).any(chooses))
+        versions.any(|routes| RouteFields::of(routes).hosts().any(chooses))
     }
 
     /// The encoded virtual hosts of a piece in both versions.

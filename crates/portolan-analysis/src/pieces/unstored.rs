@@ -41,7 +41,7 @@ impl<'a> Pieces<'a> {
         if !self.is_unstored || !resource.is_resource() {
             return resource.facts(self.references).references().into();
         }
-        let facts = self.references.facts(resource.type_url(), &resource.body());
+        let facts = self.references.facts_of(resource);
         facts.references().to_vec().into()
     }
 

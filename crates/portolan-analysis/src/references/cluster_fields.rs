@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ptr;
 
+use portolan_core::internal::RouteFields;
 use portolan_core::well_known::ROUTE;
 use portolan_core::{Name, Resource};
 
@@ -101,14 +102,17 @@ impl<'a> Surroundings<'a> {
 #[must_use]
 pub fn validated_clusters(resource: &Resource) -> BTreeSet<Name> {
     let type_url = resource.type_url();
-    let body = resource.body();
     // Most route configurations validate nothing, and they can be large.
-    let is_exempt =
-        *type_url == ROUTE && !is_on(&body, schema::VALIDATE_CLUSTERS.1).unwrap_or(false);
+    let is_exempt = *type_url == ROUTE
+        && !is_on(
+            RouteFields::of(resource).outer(),
+            schema::VALIDATE_CLUSTERS.1,
+        )
+        .unwrap_or(false);
     let Some(message) = schema::of_type(type_url).filter(|_| !is_exempt) else {
         return BTreeSet::new();
     };
-    let fields = walk::cluster_fields(type_url, message, &body).unwrap_or_default();
+    let fields = walk::cluster_fields(type_url, message, &resource.body()).unwrap_or_default();
     let validated = fields.into_iter().filter(|field| field.is_validated);
     validated.map(|field| field.cluster).collect()
 }

@@ -41,6 +41,9 @@ pub(crate) struct Walk<'a> {
     surroundings: Option<Surroundings<'a>>,
     /// Whether a route may choose its cluster at run time.
     may_choose_cluster: bool,
+    /// Whether merging the results for single hosts can differ from one walk over all hosts. A malformed `Any` can have replaced the
+    /// reference of an earlier host, and two spellings of one URL count as two references.
+    depends_on_order: bool,
     /// The steps from the resource to the current position.
     path: Vec<Step<'a>>,
     /// Whether requests fail without the clusters at the current position.
@@ -88,11 +91,18 @@ pub(crate) fn facts(
     if *type_url == LISTENER {
         walk.discover_chains(body)?;
     }
-    let facts = walk.found.into_facts();
-    if walk.may_choose_cluster {
-        return Ok(facts);
+    Ok(walk.into_facts())
+}
+
+/// Like [`facts`], for a segment of a route configuration without `validate_clusters`. `None` if the segment is malformed, or if its
+/// references cannot be merged with those of other segments.
+pub(crate) fn facts_of_segment(segment: &[u8]) -> Option<Facts> {
+    let mut walk = Walk::new(0, true);
+    walk.message(&schema::ROUTE_CONFIGURATION, segment).ok()?;
+    if walk.depends_on_order {
+        return None;
     }
-    Ok(facts.naming_all_clusters())
+    Some(walk.into_facts())
 }
 
 /// Each field with a cluster that requests need.
@@ -119,6 +129,7 @@ impl<'a> Walk<'a> {
             cluster_fields: Vec::new(),
             surroundings: None,
             may_choose_cluster: false,
+            depends_on_order: false,
             path: Vec::new(),
             needed: false,
             has_optional_mirrors,
@@ -127,6 +138,14 @@ impl<'a> Walk<'a> {
             chains: None,
             secrets: None,
         }
+    }
+
+    fn into_facts(self) -> Facts {
+        let facts = self.found.into_facts();
+        if self.may_choose_cluster {
+            return facts;
+        }
+        facts.naming_all_clusters()
     }
 
     fn message(&mut self, message: &'static Message, body: &'a [u8]) -> Result<(), Malformed> {
@@ -271,6 +290,7 @@ impl<'a> Walk<'a> {
         };
         if walked.is_err() {
             self.found.truncate(before);
+            self.depends_on_order = true;
         }
         Ok(())
     }
@@ -409,6 +429,7 @@ impl<'a> Walk<'a> {
         if name.is_empty() {
             return;
         }
+        self.depends_on_order |= Name::canonical(&name) != name;
         if let Some(surroundings) = &self.surroundings
             && *target == CLUSTER
             && strength == Strength::Hard

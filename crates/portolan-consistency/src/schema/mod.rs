@@ -12,6 +12,7 @@
 //! change the policy of a rule ([`Validator::with_rule`]) or of a field ([`Validator::with_place`]).
 
 mod cache;
+mod composed;
 pub(crate) mod discovered;
 #[rustfmt::skip]
 #[allow(

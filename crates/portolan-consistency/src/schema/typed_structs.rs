@@ -15,17 +15,15 @@ use crate::audience::Audience;
 /// The place of the problems for [`Validator::with_place`].
 const TYPED_STRUCT: &str = "xds.type.v3.TypedStruct";
 
-/// For `valid_hosts`, see [`walk`].
 pub(super) fn validate(
     validator: &Validator,
     audience: Audience,
     type_url: &str,
     bytes: &[u8],
     warns: bool,
-    valid_hosts: &[bool],
 ) -> Vec<Violation> {
     let Some(converted) = convert_typed_structs(type_url, bytes) else {
-        return walk(validator, audience, type_url, bytes, warns, valid_hosts);
+        return walk(validator, audience, type_url, bytes, warns);
     };
     let violations = |problems: &[StructProblem]| {
         Vec::from_iter(
@@ -39,7 +37,7 @@ pub(super) fn validate(
         let read = convert_typed_structs(type_url, &without_unread(audience, type_url, bytes));
         found = read.map_or_else(Vec::new, |read| violations(&read.problems));
     }
-    for mut violation in walk(validator, audience, type_url, &converted.body, warns, &[]) {
+    for mut violation in walk(validator, audience, type_url, &converted.body, warns) {
         // The converted message lacks each field with a problem, which must not count a second time.
         if converted
             .problems

@@ -31,12 +31,15 @@ pub fn split_at_hosts(routes: &[u8]) -> Vec<&[u8]> {
     segments
 }
 
-/// Whether a result of [`split_at_hosts`] is a virtual host. No other segment starts with one.
-pub(crate) fn is_host(segment: &[u8]) -> bool {
-    matches!(
-        fields(segment).next(),
-        Some(Ok((route_configuration::VIRTUAL_HOSTS, _)))
-    )
+/// The encoded `VirtualHost`, if a result of [`split_at_hosts`] is one. Decoders treat another wire type as an unknown field.
+pub(crate) fn host_in(segment: &[u8]) -> Option<&[u8]> {
+    let mut fields = fields(segment);
+    match fields.next()? {
+        Ok((route_configuration::VIRTUAL_HOSTS, value)) if fields.offset() == segment.len() => {
+            value.bytes()
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -52,6 +55,10 @@ mod tests {
             b"\x38\x01\x12\x09cut",
         ];
         assert_eq!(split_at_hosts(&segments.concat()), segments);
-        assert_eq!(segments.map(is_host), [false, true, true, false]);
+        assert_eq!(
+            segments.map(host_in),
+            [None, Some(&b"a"[..]), Some(&b"b"[..]), None]
+        );
+        assert_eq!(host_in(b"\x10\x01"), None);
     }
 }

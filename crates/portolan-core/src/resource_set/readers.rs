@@ -51,8 +51,8 @@ impl Readers {
 
 impl ResourceSet {
     /// Frees the encoded responses that this set does not share with `successor`. Call it before you store a replaced set for
-    /// long. If a stream still sends the set, the resources are encoded again. Replaced route configurations share their virtual
-    /// hosts from then on.
+    /// long. If a stream still sends the set, the resources are encoded again. A replaced route configuration keeps only the list of its
+    /// shared virtual hosts.
     ///
     /// Costs O(changed chunks) plus a pointer comparison per chunk.
     #[doc(hidden)]
@@ -72,7 +72,7 @@ impl ResourceSet {
                 ([chunk, ..], [added, rest @ ..]) if added.first() < chunk.first() => new = rest,
                 ([chunk, rest @ ..], _) => {
                     chunk.release();
-                    share_hosts_of_replaced(chunk, successor);
+                    release_replaced_routes(chunk, successor);
                     old = rest;
                 }
             }
@@ -80,15 +80,17 @@ impl ResourceSet {
     }
 }
 
-fn share_hosts_of_replaced(chunk: &Chunk, successor: &ResourceSet) {
+fn release_replaced_routes(chunk: &Chunk, successor: &ResourceSet) {
     let resources = chunk.resources();
     if *resources[0].type_url() != ROUTE {
         return;
     }
     for resource in resources {
         let next = successor.held(resource.name());
-        if !next.is_some_and(|next| next.is_same_value(resource)) {
-            resource.share_hosts();
+        if let Some(routes) = resource.large_routes()
+            && !next.is_some_and(|next| next.is_same_value(resource))
+        {
+            routes.release();
         }
     }
 }

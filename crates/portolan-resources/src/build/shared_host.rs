@@ -53,8 +53,8 @@ impl fmt::Debug for SharedVirtualHost {
 
 /// Encodes the route configuration `base`, with `shared_hosts` after its own virtual hosts.
 ///
-/// Use it if many groups have different selections of the same hosts, as the sidecars of a mesh do. It copies the bytes of each
-/// host instead of building and encoding a message. The result has the same bytes and version as a [`RouteConfiguration`] with all
+/// Use it if many groups have different selections of the same hosts, as the sidecars of a mesh do. The result points to the shared
+/// hosts, so no host is built, encoded or checked again. It has the same bytes and version as a [`RouteConfiguration`] with all
 /// these hosts, so clients cannot notice a change from one form to the other.
 ///
 /// The function runs the iterator twice, first to count the hosts. Add the result with
@@ -178,7 +178,7 @@ mod tests {
 
             // The disk store and the checks work on the segments, and the whole message computes its own.
             let [joined, whole] = [&joined, &whole].map(|routes| {
-                let segments = routes.segments()?;
+                let segments = portolan_core::internal::Composed::of(routes)?.segments();
                 Some(Vec::from_iter(segments.iter().map(|segment| segment.bytes().to_vec())))
             });
             prop_assert_eq!(joined, whole);

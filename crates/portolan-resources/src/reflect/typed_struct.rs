@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use memchr::memmem;
 use portolan_core::Resource;
-use portolan_core::internal::protobuf;
+use portolan_core::internal::{Composed, SegmentCheck, protobuf};
 use portolan_types::Any;
 use prost::Message as _;
 
@@ -81,6 +81,11 @@ pub fn convert_typed_structs(type_url: &str, body: &[u8]) -> Option<Converted> {
 /// The resource with a [converted](convert_typed_structs) body, and without its aliases and its TTL.
 #[must_use]
 pub fn with_typed_structs_converted(resource: &Resource) -> Option<Resource> {
+    if let Some(routes) = Composed::if_divided(resource)
+        && !routes.any(SegmentCheck::TypedStruct, may_have_typed_struct)
+    {
+        return None;
+    }
     let converted = convert_typed_structs(resource.type_url().as_str(), &resource.body())?;
     let type_url = resource.type_url().clone();
     let builder = Resource::builder(type_url, resource.name().clone(), converted.body);

@@ -1,8 +1,7 @@
 use std::cell::RefCell;
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use portolan_core::internal::Segment;
+use portolan_core::internal::{Composed, SegmentCheck};
 use portolan_core::{Identity, Resource, TypeUrl};
 use portolan_files::Printer;
 use serde::{Deserialize, Serialize};
@@ -35,26 +34,12 @@ impl Secrets {
 pub(super) fn has_inline_secret(resource: &Resource) -> bool {
     let type_url = resource.type_url().as_str();
     let search = |body: &[u8]| Printer::new().has_secret(type_url, body);
-    if let Some(segments) = resource.segments()
-        && !may_have_secret(&segments, search)
+    if let Some(routes) = Composed::of(resource)
+        && !routes.any(SegmentCheck::HiddenSecret, search)
     {
         return false;
     }
     unless_harmless(resource, || search(&resource.body()))
-}
-
-/// Searches each virtual host once for all route configurations. With its key, a host is a route configuration of its own.
-fn may_have_secret(segments: &[Arc<Segment>], search: impl Fn(&[u8]) -> bool) -> bool {
-    // A decoder merges the other fields, so they must be searched together.
-    let mut other_fields = Vec::new();
-    for segment in segments {
-        if !segment.is_host() {
-            other_fields.extend_from_slice(segment.bytes());
-        } else if segment.has_secret(&search) {
-            return true;
-        }
-    }
-    search(&other_fields)
 }
 
 fn unless_harmless(resource: &Resource, has_secret: impl FnOnce() -> bool) -> bool {
@@ -121,7 +106,7 @@ mod tests {
             }
             let expected = Printer::new().has_secret(ROUTE.as_str(), &body);
             let resource = Resource::builder(ROUTE, "r", body).build().unwrap();
-            assert!(resource.segments().is_some());
+            assert!(Composed::of(&resource).is_some());
             assert_eq!(has_inline_secret(&resource), expected);
             with_secret += usize::from(expected);
             resources.push(resource);

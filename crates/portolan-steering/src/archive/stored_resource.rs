@@ -39,11 +39,18 @@ pub(crate) struct RestoredResources(HashMap<(String, String), Resource>);
 
 impl StoredResource {
     pub(super) fn of(resource: &Resource) -> Self {
+        Self {
+            body: resource.body(),
+            ..Self::without_body(resource)
+        }
+    }
+
+    pub(super) fn without_body(resource: &Resource) -> Self {
         let failure = resource.failure();
         Self {
             name: resource.name().to_string(),
             version: resource.version().to_string(),
-            body: resource.body(),
+            body: Bytes::new(),
             aliases: resource.aliases().iter().map(ToString::to_string).collect(),
             ttl_nanos: resource.ttl().map(nanos),
             on_demand: resource.on_demand(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use portolan_core::internal::RouteFields;
 use portolan_core::internal::text::cut_chars;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, Snapshot};
@@ -10,7 +11,6 @@ use portolan_core::{Name, Resource, Snapshot};
 use super::address_ranges::RemoteAddress;
 use super::domains::HostMatching;
 use super::fault::{Fault, MAX_NAME, closest, similar};
-use super::fields::routes;
 use super::filters::{Filter, Filters};
 use super::intake::Intake;
 use super::omissions::{Need, Omission};
@@ -253,7 +253,9 @@ impl<'a> Judge<'a> {
                 return Need::default();
             }
             let known = self.needs.entry(key.clone());
-            *known.or_insert_with(|| Need::of_hosts(Body::new(&resource.body()), key))
+            *known.or_insert_with(|| {
+                Need::of_hosts(RouteFields::of(resource).hosts().map(Body::new), key)
+            })
         })
     }
 
@@ -341,7 +343,7 @@ impl<'a> Judge<'a> {
     fn targets(&self, entry: &Override) -> Arc<Targets> {
         match &entry.targets {
             Some(targets) => Arc::clone(targets),
-            None => Arc::new(Targets::of(routes::TYPE, Body::new(&self.resource.body()))),
+            None => Arc::new(Targets::of_routes(&RouteFields::of(self.resource))),
         }
     }
 

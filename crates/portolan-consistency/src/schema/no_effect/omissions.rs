@@ -8,7 +8,7 @@ use portolan_core::internal::text::cut_chars;
 
 use super::access::override_restricts;
 use super::fault::{Fault, MAX_NAME};
-use super::fields::{entry, host, route, routes, wrapper};
+use super::fields::{entry, host, route, wrapper};
 use super::filters::{Filter, Filters};
 use super::reselection::{Switch, has_all_paths, has_only_path, needs_reselection};
 use crate::schema::structure::{Body, Field};
@@ -57,9 +57,9 @@ pub(super) struct Need {
 
 impl Need {
     /// That of all hosts of a route configuration, except those that omit the filter.
-    pub(super) fn of_hosts(table: Body<'_>, key: &str) -> Self {
+    pub(super) fn of_hosts<'a>(hosts: impl Iterator<Item = Body<'a>>, key: &str) -> Self {
         let mut need = Self::default();
-        for own in table.all(routes::HOSTS) {
+        for own in hosts {
             if Guard::of(own, host::OVERRIDES, key) != Guard::Omitted {
                 let any = HostNeeds::of(own, key).any;
                 need.by_override |= any.by_override;

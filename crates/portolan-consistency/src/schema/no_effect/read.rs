@@ -287,7 +287,7 @@ impl<'a> Reader<'a> {
         let in_hosts = self.inline_routes.as_mut().map(|(table, needs)| {
             *needs
                 .entry(key)
-                .or_insert_with(|| Need::of_hosts(*table, key))
+                .or_insert_with(|| Need::of_hosts(table.all(routes::HOSTS), key))
         });
         Condition::OmittedFilter(Omission {
             key: key.to_owned(),

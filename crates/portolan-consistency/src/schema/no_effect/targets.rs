@@ -1,6 +1,7 @@
 //! The clusters to which routes and TCP proxies send traffic.
 
 use portolan_core::Name;
+use portolan_core::internal::RouteFields;
 
 use super::fields::{
     action, extension, group_member, host, plugin, priority_group, priority_groups, route, routes,
@@ -20,9 +21,25 @@ impl Targets {
     pub(super) fn of(message: &str, body: Body<'_>) -> Self {
         let mut targets = Self::default();
         targets.add(message, body);
-        targets.clusters.sort();
-        targets.clusters.dedup();
-        targets
+        targets.sorted()
+    }
+
+    /// The targets of a route configuration that is a resource.
+    pub(super) fn of_routes(fields: &RouteFields<'_>) -> Self {
+        let mut targets = Self {
+            is_open: Body::new(fields.outer()).has(routes::VHDS),
+            ..Self::default()
+        };
+        for encoded in fields.hosts() {
+            targets.add(host::TYPE, Body::new(encoded));
+        }
+        targets.sorted()
+    }
+
+    fn sorted(mut self) -> Self {
+        self.clusters.sort();
+        self.clusters.dedup();
+        self
     }
 
     fn add(&mut self, message: &str, body: Body<'_>) {

@@ -44,6 +44,7 @@ mod values;
 pub(super) use self::body::{Body, Field};
 pub(super) use self::forbidden::check as check_forbidden;
 pub(super) use self::reporter::{Problem, Reporter};
+pub(super) use self::routes::{large_bodies, only_body_limit};
 pub(super) use self::slot::Slot;
 pub(super) use self::unreleased::check as check_unreleased;
 pub(super) use self::values::duration as check_duration;

@@ -47,11 +47,10 @@ proptest! {
             pass: Pass::Thorough,
             found: Vec::new(),
             warnings: None,
-            valid_hosts: &[],
         };
         let plan = message_of(url.as_str()).expect("the type is in the schema");
         thorough.message(plan, &bytes, &Location::START);
-        prop_assert_eq!(walk(&validator, Audience::Envoy, url.as_str(), &bytes, false, &[]), thorough.found);
+        prop_assert_eq!(walk(&validator, Audience::Envoy, url.as_str(), &bytes, false), thorough.found);
     }
 
     /// Several route configurations take hosts from a few, of which some are damaged, or have the domain of another one.
@@ -78,9 +77,9 @@ proptest! {
                 body.extend(&hosts[host]);
             }
             let resource = Resource::builder(well_known::ROUTE, "r", body.clone()).build().unwrap();
-            let expected = validate(&validator, Audience::Envoy, well_known::ROUTE.as_str(), &body, true, &[]);
+            let expected = validate(&validator, Audience::Envoy, well_known::ROUTE.as_str(), &body, true);
             prop_assert_eq!(validator.of_resource(&resource, Audience::Envoy, mark), expected);
-            prop_assert!(resource.segments().is_some());
+            prop_assert!(portolan_core::internal::Composed::if_divided(&resource).is_some());
             // The results last as long as a resource has the host.
             resources.push(resource);
         }

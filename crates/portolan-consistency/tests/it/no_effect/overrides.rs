@@ -70,7 +70,10 @@ fn overrides_are_found_at_each_level_and_in_large_route_configurations() {
             ),
         ] {
             let routes = resource(&ROUTE, "r", &(plain_hosts(count) + &fields));
-            assert_eq!(routes.segments().is_some(), count > 0);
+            assert_eq!(
+                portolan_core::internal::Composed::of(&routes).is_some(),
+                count > 0
+            );
             assert_found([listener(""), routes, web("")], &place);
         }
     }

@@ -6,7 +6,7 @@
 
 use portolan_analysis::pieces::Piece;
 use portolan_core::internal::field_numbers::secret;
-use portolan_core::internal::protobuf;
+use portolan_core::internal::{is_confidential, protobuf};
 use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, Snapshot, without_secrets};
 
@@ -44,14 +44,14 @@ pub(crate) fn hold_private_keys(
 }
 
 fn has_private_key(resource: &Resource) -> bool {
-    let body = resource.body();
     if *resource.type_url() == SECRET {
+        let body = resource.body();
         // The other kinds of secrets are certificates, ticket keys and generic secrets.
         let mut contexts = protobuf::repeated(&body, secret::VALIDATION_CONTEXT);
         return resource.is_resource() && contexts.next().is_none();
     }
-    // A listener, a cluster or a route configuration can have a key inline.
-    without_secrets(&body).is_some()
+    // A listener, a cluster or a route configuration can have a key inline. The first test reads each shared host only once.
+    is_confidential(resource) && without_secrets(&resource.body()).is_some()
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use portolan_core::internal::FastHasher;
 use portolan_core::internal::text::cut_chars;
+use portolan_core::internal::{FastHasher, RouteFields};
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource};
 
@@ -338,20 +338,7 @@ fn inline_hosts(configuration: Body<'_>) -> Vec<Arc<Host>> {
 }
 
 fn hosts_of(resource: &Resource, checks: &Checks) -> Vec<Arc<Host>> {
-    let mut hosts = Vec::new();
-    let mut add_hosts = |bytes: &[u8]| {
-        for host in Body::new(bytes).all(routes::HOSTS) {
-            let cache = &checks.summaries.grpc_hosts;
-            hosts.extend(cache.get(host.as_bytes(), || Some(Host::read(host))));
-        }
-    };
-    match resource.segments() {
-        Some(segments) => {
-            for segment in segments.iter() {
-                add_hosts(segment.bytes());
-            }
-        }
-        None => add_hosts(&resource.body()),
-    }
-    hosts
+    let cache = &checks.summaries.grpc_hosts;
+    let read = |host: &[u8]| cache.get(host, || Some(Host::read(Body::new(host))));
+    RouteFields::of(resource).hosts().filter_map(read).collect()
 }
