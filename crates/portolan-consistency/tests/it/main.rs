@@ -2,6 +2,7 @@
 
 mod again;
 mod backends;
+mod composed;
 mod credentials;
 mod declared;
 mod discovered;

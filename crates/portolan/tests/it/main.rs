@@ -52,3 +52,4 @@ mod verdicts;
 mod waiting;
 #[cfg(feature = "steering")]
 mod waiting_hosts;
+mod whole_reads;
