@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_analysis::EnvoyReferences;
+use portolan_analysis::pieces::Pieces;
 use portolan_consistency::schema::{RegexLimit, Validator};
 use portolan_consistency::{Checker, Checks, Finding, FindingKind, Policy, Report};
 use portolan_core::internal::protobuf::with_bytes_fields;
@@ -107,7 +108,7 @@ fn other_field(kind: usize) -> Vec<u8> {
 prop_compose! {
     /// A host as a field of a route configuration. Few names and domains exist, so some repeat.
     fn host()(
-        name in "[a-z]",
+        name in "(portolan\\.withheld/?)?[a-e]",
         domains in vec("[a-zA-C][0-2]", 1..3),
         routes in vec((prop_oneof![0..ROUTE_KINDS, Just(ROUTE_KINDS)], "[a-d]"), 0..3),
         has_unknown_field in prop::bool::weighted(0.1),
@@ -225,6 +226,23 @@ proptest! {
                 in_use.push(composed);
             }
         }
+    }
+
+    #[test]
+    fn shared_hosts_give_the_changed_pieces_of_the_whole_body(bodies in bodies()) {
+        let [whole, composed] = [1, LARGE].map(|len| {
+            let snapshots = Vec::from_iter(bodies.iter().map(|body| {
+                let builder = Resource::builder(ROUTE, "r", body.clone());
+                snapshot(&builder.version("1".repeat(len)).build().unwrap())
+            }));
+            let reader = EnvoyReferences::default();
+            let mut changes = Vec::new();
+            for old in &snapshots {
+                changes.extend(snapshots.iter().map(|new| Pieces::new(old, new, &reader).changed(&ROUTE)));
+            }
+            changes
+        });
+        prop_assert_eq!(composed, whole);
     }
 
     /// Unlike the bodies above, these have enough references for a shared list.
