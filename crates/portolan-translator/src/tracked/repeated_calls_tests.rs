@@ -35,6 +35,8 @@ enum Call {
 const CALLS: Table<(Call, String)> = Table::new("calls");
 /// An item without a number fails.
 const NUMBERS: Table<u64> = Table::new("numbers");
+/// Makes an item fail although its object exists, so that it keeps its last good run.
+const INVALID: u64 = u64::MAX;
 
 const SUM: Part<u64> = Part::new("sum", sum);
 const ITEM: Part<u64> = Part::new("item", item);
@@ -57,8 +59,12 @@ fn sum(list: &str, model: &Reader, _: &mut SnapshotBuilder) -> Result<u64, BoxEr
 }
 
 fn item(key: &str, model: &Reader, _: &mut SnapshotBuilder) -> Result<u64, BoxError> {
+    let number = *model.get(NUMBERS, key).ok_or("no number")?;
+    if number == INVALID {
+        return Err("invalid number".into());
+    }
     // Two numbers have one value, so an edit can end at this part.
-    Ok(model.get(NUMBERS, key).ok_or("no number")? / 2)
+    Ok(number / 2)
 }
 
 /// By function and key: the value, whether the part is included, and the numbers of its users and readers.
@@ -157,6 +163,28 @@ fn an_edit_of_one_item_looks_up_no_other_item() {
             assert_eq!(description, Bed::new(bed.tables.clone()).update(0));
         }
     }
+}
+
+#[test]
+fn a_lagging_group_gets_the_last_good_value_between_two_equal_errors() {
+    let mut tables = Tables::new();
+    put_call(&mut tables, "a", 1, Call::LastGood, 0);
+    let mut bed = Bed::new(tables);
+    let sum_of = |description: Description| description[&("sum", false, Arc::from("a"))].0;
+    for number in [2, INVALID] {
+        bed.edit(|tables| tables.insert(NUMBERS, "0", number));
+        assert_eq!(sum_of(bed.update(0)), Some(1));
+        assert_eq!(sum_of(bed.update(1)), Some(1));
+    }
+    bed.edit(|tables| tables.insert(NUMBERS, "0", 4));
+    assert_eq!(sum_of(bed.update(1)), Some(2));
+    bed.edit(|tables| tables.insert(NUMBERS, "0", INVALID));
+    assert_eq!(sum_of(bed.update(0)), Some(2));
+    bed.edit(|tables| {
+        tables.insert(NUMBERS, "1", 0);
+        put_call(tables, "a", 2, Call::Include, 1);
+    });
+    assert_eq!(sum_of(bed.update(0)), Some(2));
 }
 
 #[test]

@@ -111,6 +111,11 @@ impl Run {
             && self.resources.iter().all(|resource| other.has(resource))
     }
 
+    /// Whether both runs have the same last good run, or none.
+    pub(crate) fn has_last_good_of(&self, other: &Self) -> bool {
+        self.last_good.as_ref().map(Arc::as_ptr) == other.last_good.as_ref().map(Arc::as_ptr)
+    }
+
     /// Whether the run has this resource with the same content.
     pub(crate) fn has(&self, resource: &Resource) -> bool {
         let place = (resource.type_url(), resource.name());
