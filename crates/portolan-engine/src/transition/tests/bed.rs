@@ -154,6 +154,10 @@ impl Bed {
     /// A stream without requests.
     pub(super) fn new(words: &str) -> Self {
         let config = SessionConfig::default().with_references(Arc::new(Words));
+        Self::with_config(config, snapshot(words))
+    }
+
+    pub(super) fn with_config(config: SessionConfig, target: Snapshot) -> Self {
         Self {
             planner: Planner::new(&Arc::new(config), &Scope::Aggregated),
             events: Vec::new(),
@@ -161,7 +165,7 @@ impl Bed {
             plans: 0,
             keeps_plans: true,
             client: Vec::new(),
-            target: snapshot(words),
+            target,
             earlier: Earlier(Vec::new()),
             now: Duration::ZERO,
             sent: 0,
@@ -171,12 +175,17 @@ impl Bed {
     /// A client that has ACKed these resources, with the subscriptions of an Envoy.
     pub(super) fn serving(words: &str) -> Self {
         let mut bed = Self::new(words);
-        for names in ["c*", "e1 e2 e3", "l*", "r1 r2"] {
-            bed.request(names, "");
-        }
-        bed.turn();
-        bed.ack("c e l r");
+        bed.start();
         bed
+    }
+
+    /// Subscribes like an Envoy, and ACKs all responses.
+    pub(super) fn start(&mut self) {
+        for names in ["c*", "e1 e2 e3", "l*", "r1 r2"] {
+            self.request(names, "");
+        }
+        self.turn();
+        self.ack("c e l r");
     }
 
     /// The first request for a type, by a delta client that has the resources `claimed`.
@@ -234,9 +243,12 @@ impl Bed {
     }
 
     pub(super) fn publish(&mut self, words: &str) -> String {
-        self.earlier
-            .0
-            .push(core::mem::replace(&mut self.target, snapshot(words)));
+        self.publish_snapshot(snapshot(words))
+    }
+
+    pub(super) fn publish_snapshot(&mut self, target: Snapshot) -> String {
+        let replaced = core::mem::replace(&mut self.target, target);
+        self.earlier.0.push(replaced);
         self.turn()
     }
 

@@ -5,8 +5,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
+use portolan_core::{Resource, Snapshot};
+
 use super::bed::Bed;
-use crate::Event;
+use crate::{Event, SessionConfig};
+
+/// The encoded `health_status` of an `LbEndpoint`.
+const HEALTHY: &str = "\x10\x01";
+const UNHEALTHY: &str = "\x10\x02";
 
 /// Publishes a route to a new cluster, whose endpoints the client has yet to request.
 fn waiting_for_new_service() -> Bed {
@@ -32,6 +39,58 @@ fn the_wait_for_a_new_service_is_planned_once() {
 fn a_kept_plan_ends_at_its_deadline() {
     let mut bed = waiting_for_new_service();
     assert_eq!(bed.wait(2.0), "c1>e1 c2>e4 e1 e4 r1>c1>c2 r3>c2");
+}
+
+/// A length-delimited protobuf field. A short one is valid text, which the bed needs.
+fn field(number: u8, content: &str) -> String {
+    let length = u8::try_from(content.len()).unwrap();
+    assert!(length.is_ascii());
+    let tag = char::from((number << 3) | 2);
+    format!("{tag}{}{content}", char::from(length))
+}
+
+/// Envoy's resources for the host `web`, which uses the last of the `services`. Each has a cluster, its endpoints and their health.
+fn host_with_services(services: &[(&str, &str, &str)]) -> Snapshot {
+    let mut builder = Snapshot::builder();
+    let mut add = |url, name: &str, fields: String| {
+        let resource = Resource::builder(url, name, field(1, name) + &fields);
+        builder.insert(resource).unwrap();
+    };
+    for (cluster, endpoints, health) in services {
+        let type_eds = "\x10\x03";
+        let eds_config = field(1, &field(3, "")) + &field(2, endpoints);
+        add(
+            CLUSTER,
+            cluster,
+            format!("{type_eds}{}", field(3, &eds_config)),
+        );
+        add(ENDPOINT, endpoints, field(2, &field(2, health)));
+    }
+    let (cluster, ..) = services.last().unwrap();
+    let route = field(1, &field(1, "/")) + &field(2, &field(1, cluster));
+    let host = field(1, "web") + &field(2, "web") + &field(3, &route);
+    add(ROUTE, "r1", field(2, &host));
+    builder.build()
+}
+
+#[test]
+fn a_turn_notices_the_end_of_the_clock_of_a_host_that_waits_with_its_unit() {
+    let old = ("c1", "e1", HEALTHY);
+    let new = ("c2", "e4", HEALTHY);
+    let mut bed = Bed::with_config(SessionConfig::default(), host_with_services(&[old]));
+    bed.start();
+    bed.publish_snapshot(host_with_services(&[old, new]));
+    assert_eq!(bed.planner.waiting_hosts().count(), 1);
+
+    bed.pass(19);
+    bed.publish_snapshot(host_with_services(&[("c1", "e1", UNHEALTHY), new]));
+    bed.ack("e");
+    assert_eq!(bed.planner.waiting_hosts().count(), 0);
+    assert_eq!(bed.planner.deadline(), Some(Duration::from_secs(21)));
+    assert!(bed.planner.is_delaying());
+
+    bed.advance(Duration::from_millis(1_500));
+    assert!(!bed.planner.is_delaying());
 }
 
 #[test]
