@@ -323,7 +323,8 @@ class BlameTest(ServeTest):
         title = "A rollout completed despite NACKs"
         card = self.page.locator(".card", has_text=title)
         expect(card).to_contain_text(f"nodes NACK {bad}, but its rollout did not reach the quorum of 3 NACKs")
-        expect(card.locator(".command").first).to_contain_text("portolan rollback")
+        expect(card).to_contain_text("roll back with `--to`")
+        expect(card).not_to_contain_text("portolan rollback")
         self.assertIn(f"Warning: {title} in edge", self.status())
         self.go_to("Nodes")
         expect(self.page.locator("#problems")).to_contain_text(title)

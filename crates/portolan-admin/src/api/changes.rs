@@ -46,6 +46,8 @@ pub struct NackJson {
     pub since: SystemTime,
     /// The change of the resources that the nodes first answered with their present message. `None` if it is not stored.
     pub changed_in: Option<EntryKey>,
+    /// The first rejected change, if that is an earlier one. It can have the fault too, because nodes report only one fault at a time.
+    pub first_changed_in: Option<EntryKey>,
     /// The number of other changes to the same resources that the nodes have not ACKed. One of them can be invalid too.
     pub other_changes: usize,
     /// The target of a rollback: the last configuration before these changes, except for those that nodes have only NACKed.

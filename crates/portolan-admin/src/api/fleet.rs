@@ -281,7 +281,7 @@ pub struct ProblemJson {
     pub other_reasons: Vec<NamedReason>,
     #[serde(with = "crate::time")]
     pub since: SystemTime,
-    /// For `no_endpoints`: the publication of the first group that caused it, if that is known.
+    /// For `no_endpoints`: the publication of the first group that caused it. If that is unknown, the problem can be older than `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub publication: Option<u64>,
     pub deletion: Option<String>,

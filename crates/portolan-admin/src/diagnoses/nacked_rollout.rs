@@ -5,7 +5,6 @@
 use portolan_steering::EventKind;
 
 use super::{Diagnosis, DiagnosisKind, Origins};
-use crate::api::Remedy;
 
 /// Call it only for a group in which a node NACKs now.
 pub(crate) fn diagnosis(origins: &Origins, group: &str) -> Option<Diagnosis> {
@@ -27,11 +26,7 @@ pub(crate) fn diagnosis(origins: &Origins, group: &str) -> Option<Diagnosis> {
     let reason =
         format!("nodes NACK {served}, but its rollout did not reach the quorum of {quorum} NACKs");
     let kind = DiagnosisKind::NackedRollout;
-    let mut diagnosis = Diagnosis::new(kind, "nacked_rollout", &reason, completed);
-    diagnosis.remedy = Some(Remedy {
-        command: "rollback".to_owned(),
-        group: Some(group.to_owned()),
-        id: None,
-    });
+    // It has no command: the previous configuration can have the same fault, and only the history traces the NACK.
+    let diagnosis = Diagnosis::new(kind, "nacked_rollout", &reason, completed);
     Some(diagnosis.in_group(group))
 }

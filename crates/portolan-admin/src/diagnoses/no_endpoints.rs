@@ -11,6 +11,7 @@ use portolan_cache::PastPublication;
 use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Name, References, Resource, ResourceSet, Snapshot, ValueId};
+use portolan_steering::Steering;
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};
 use prost::Message as _;
@@ -98,7 +99,15 @@ impl EmptyClusters {
         for (group, publications) in store.publications_of(&changed) {
             if let Some(search) = known.by_group.get_mut(&group) {
                 let last = earlier.by_group.remove(&group);
-                let diagnosis = diagnosis(&search.clusters, &publications, last, references);
+                let mut diagnosis = diagnosis(&search.clusters, &publications, last, references);
+                if diagnosis.publication.is_none()
+                    && let Some(steering) = &origins.steering
+                    && let Some(newest) = publications.last()
+                {
+                    let names = assignments_of(&search.clusters, newest.snapshot(), references);
+                    let unchanged = unchanged_since(steering, &group, &names);
+                    diagnosis.since = diagnosis.since.min(unchanged.unwrap_or(diagnosis.since));
+                }
                 search.diagnosis = Some(diagnosis.in_group(&group));
             }
         }
@@ -148,6 +157,31 @@ fn diagnosis(
         publication: publication.map(|past| past.generation().get()),
         ..Diagnosis::new(DiagnosisKind::NoEndpoints, "no_endpoints", &reason, since)
     }
+}
+
+/// A time since which neither these assignments nor the configuration has changed.
+///
+/// Steering's updates reach further back than the stored publications. They have no content, and old ones are merged, so the problem
+/// can be older than this.
+fn unchanged_since(steering: &Steering, group: &str, assignments: &Names) -> Option<SystemTime> {
+    let updates = steering.updates(group);
+    let update = updates.iter().rfind(|update| {
+        let is_named = update.names.iter().any(|name| assignments.contains(name));
+        update.type_url == ENDPOINT && (is_named || update.more > 0)
+    })?;
+    let edited = steering.model_changes(group).last()?.at;
+    let served = steering.served_periods(group).last()?.1;
+    Some(update.last.max(edited).max(served))
+}
+
+fn assignments_of(clusters: &Names, snapshot: &Snapshot, references: &dyn References) -> Names {
+    let mut assignments = Names::new();
+    for name in clusters {
+        if let Some(cluster) = snapshot.lookup(&CLUSTER, name).present() {
+            assignments.extend(cluster.facts(references).references_to(&ENDPOINT).cloned());
+        }
+    }
+    assignments
 }
 
 /// The last publication that emptied some of these clusters, or began to send them requests. Also returns those clusters.

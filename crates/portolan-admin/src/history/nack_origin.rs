@@ -3,6 +3,7 @@
 //! Nodes ACK `a`, and NACK a route configuration of `x`. Then `y` edits another route in it, and is NACKed too. The newest change of
 //! the resource is harmless. The search therefore starts at what the nodes last ran, and takes the first change after that.
 //! But if `y` changes the message of the NACK, it has repaired `x` or added a fault, so the search takes `y`.
+//! The repair can also have uncovered a second fault of `x`, so the result names `x` too.
 
 use std::cmp::Reverse;
 
@@ -46,16 +47,18 @@ impl History {
 
     fn describe(&self, rows: &[Row<'_>], nack: SeenNack) -> NackJson {
         let origin = self.origin(rows, &nack);
+        let key = |position: usize| EntryKey {
+            id: rows[position].entry.json.id,
+            since: rows[position].since(),
+        };
         NackJson {
             type_name: nack.type_name,
             resources: nack.resources,
             node_count: nack.message.node_count,
             reasons: vec![nack.message],
             since: nack.since,
-            changed_in: origin.as_ref().map(|origin| EntryKey {
-                id: rows[origin.position].entry.json.id,
-                since: rows[origin.position].since(),
-            }),
+            changed_in: origin.as_ref().map(|origin| key(origin.position)),
+            first_changed_in: origin.as_ref().and_then(|origin| origin.first).map(key),
             other_changes: origin.as_ref().map_or(0, |origin| origin.other_changes),
             accepted: origin.and_then(|origin| origin.accepted),
         }
@@ -89,6 +92,7 @@ impl History {
                 // A new node rejects what others have run since this change. The change must cover each suspect.
                 return (changed == nack.resources.len()).then_some(Origin {
                     position,
+                    first: None,
                     other_changes: 0,
                     accepted: None,
                 });
@@ -103,8 +107,10 @@ impl History {
         let accepted = accepted.map(|ran| rows[ran].entry).filter(|ran| {
             !ran.json.denied && suspects.count_changed(ran, rows[assigned].entry) > 0
         });
+        let position = renewed.filter(|_| has_new_message).unwrap_or(oldest);
         Some(Origin {
-            position: renewed.filter(|_| has_new_message).unwrap_or(oldest),
+            position,
+            first: (oldest != position).then_some(oldest),
             other_changes: changes.len() - 1,
             accepted: accepted.map(|ran| ran.json.id),
         })
@@ -125,6 +131,8 @@ impl History {
 
 struct Origin {
     position: usize,
+    /// The first rejected change, unless it is at `position`.
+    first: Option<usize>,
     other_changes: usize,
     accepted: Option<ConfigId>,
 }

@@ -48,6 +48,7 @@ import { capitalize, number } from "./text.js";
  * @property {number} node_count
  * @property {string} since
  * @property {{ id: string, since: string } | null} changed_in
+ * @property {{ id: string, since: string } | null} first_changed_in
  * @property {number} other_changes
  * @property {string | null} accepted
  */
@@ -85,6 +86,14 @@ export const nodesOnOthers = (history) =>
  */
 export const nackedEntry = (history, { changed_in }) =>
   history?.entries.find(({ id, since }) => id === changed_in?.id && since === changed_in.since);
+
+/**
+ * The entry of an earlier rejected change, whose fault another one can have hidden.
+ * @param {History | null} history
+ * @param {Nack} nack
+ */
+export const firstNackedEntry = (history, nack) =>
+  nackedEntry(history, { ...nack, changed_in: nack.first_changed_in });
 
 /**
  * The last change of endpoints or secrets, if no configuration has followed it.

@@ -102,6 +102,12 @@ export function problemsHeadline(problems) {
  */
 export const failsRequests = ({ cause }) => cause === "no_endpoints";
 
+/**
+ * Whether a problem can be older than its `since`.
+ * @param {Problem} problem
+ */
+export const hasUnknownStart = (problem) => failsRequests(problem) && problem.publication === undefined;
+
 /** @param {{ text: string, until: string | null }} note */
 export const noteText = ({ text, until }) =>
   until === null ? `${text}.` : `${text}, until about ${timeOfDay(until)}.`;
@@ -167,6 +173,7 @@ function line(problem, problems) {
       replica !== null && [" on ", h("span.name", replica)],
       place(problem),
       " for ",
+      hasUnknownStart(problem) && "at least ",
       since(problem.since),
       ": ",
       h("span.reason", breakable(plainCancellation(problem.reason))),

@@ -5,9 +5,9 @@ import { action, commandLine, connectHint, noTokenHint, rollbackStep, step } fro
 import { releasePath, showDifference } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, nackedEntry, newestUpdate, nodesOnOthers, shortId, withShortIds } from "./history.js";
+import { entryTitle, firstNackedEntry, nackedEntry, newestUpdate, nodesOnOthers, shortId, withShortIds } from "./history.js";
 import { canResend, hasSecretFiles, isShortened, splitNack, tidyNack } from "./nack_text.js";
-import { CORRECT_FIRST, endpoints, failsRequests, isDenial, remedy } from "./problems.js";
+import { CORRECT_FIRST, endpoints, failsRequests, hasUnknownStart, isDenial, remedy } from "./problems.js";
 import { quarantined, steps } from "./steering.js";
 import { ago, breakable, count, number, plainCancellation, since, unknownNodes } from "./text.js";
 import { entryLink, updateLink } from "./timeline.js";
@@ -57,6 +57,9 @@ import { entryLink, updateLink } from "./timeline.js";
 const MAX_LISTED = 3;
 
 const CORRECT = "Correct the resource in the source, or revert the change there.";
+const CORRECT_SEVERAL = "Correct the resource in the source. Reverting only one of its changes may not end the NACK.";
+const UNKNOWN_ORIGIN =
+  "No stored publication shows how this began. Look for the cluster in the events below, or in the history of your source.";
 const WAIT =
   "Wait. The rollout continues by itself, and rolls back if a step fails. Fewer NACKs than the quorum do not stop it.";
 
@@ -90,17 +93,17 @@ export function statusCards(group) {
 }
 
 /**
- * @param {{ tone: string, title: string, start?: string, effect?: unknown }} head
+ * @param {{ tone: string, title: string, start?: string, mayBeOlder?: boolean, effect?: unknown }} head
  * @param {Record<string, unknown>} rows By label. Rows without content are left out.
  */
-function card({ tone, title, start, effect }, rows) {
+function card({ tone, title, start, mayBeOlder, effect }, rows) {
   const shown = Object.entries(rows).filter(([, content]) => content);
   return h(
     `section.card.panel.${tone}`,
     h(
       "header",
       h("h2", title),
-      start && h("span", "for ", since(start)),
+      start && h("span", mayBeOlder ? "for at least " : "for ", since(start)),
       effect ? h("p", effect) : null,
     ),
     h(
@@ -143,7 +146,7 @@ function lastChange(group) {
  * @param {Problem} problem
  */
 function origin(group, { publication }) {
-  if (publication === undefined) return h("p.empty", "The oldest stored publication already has this problem.");
+  if (publication === undefined) return h("p.empty", UNKNOWN_ORIGIN);
   const update = group.history?.updates.find((each) => each.publication === publication);
   const entry = group.history?.entries.find((each) => each.publication === publication);
   const links = [update && updated(group, update), change(group, entry)].filter(Boolean);
@@ -254,11 +257,18 @@ function nackCard(group, nack) {
   const entry = nackedEntry(group.history, nack);
   const messages = nack.reasons.map((report) => ({ ...report, reason: tidyNack(report.reason) }));
   const others = `Also edited in ${count(other_changes, "other rejected change")}, which can have a fault too.`;
+  const first = change(group, firstNackedEntry(group.history, nack));
+  const changes = [
+    change(group, entry),
+    other_changes > 0 && h("p.empty", others),
+    first && h("p", h("span.empty", "Another fault can have hidden this one since the first: "), first),
+  ];
+  const advice = other_changes > 0 ? CORRECT_SEVERAL : CORRECT;
   return card(nackHead(group, nack.node_count, nack.since), {
     Cause: causes(messages, nackMessage),
     Resource: resources.length > 0 && firstOf(resources, (name) => [`${type} `, h("b", name)]),
-    "Changed in": entry && [change(group, entry), other_changes > 0 && h("p.empty", others)],
-    "Next step": [h("p", CORRECT), undo(group, nack), retry(group, nack), checkStep(group)],
+    "Changed in": entry && changes,
+    "Next step": [h("p", advice), undo(group, nack), retry(group, nack), checkStep(group)],
   });
 }
 
@@ -313,6 +323,7 @@ function problemCard(group, problem) {
     tone: problem.warning ? "warn" : "bad",
     title: replica === null ? problem.title : `${problem.title} on ${replica}`,
     start: problem.since,
+    mayBeOlder: hasUnknownStart(problem),
     effect: problem.frozen !== null && [
       isDenial(problem) && "The newest change was not published. ",
       !isFrozenByOther && endpoints(problem),

@@ -5,8 +5,8 @@ import { noTokenHint, rollbackStep } from "./commands.js";
 import { differencePath, showDifference, showUpdate } from "./difference.js";
 import { h } from "./dom.js";
 import { fold } from "./fold.js";
-import { entryTitle, nackedEntry, newestUpdate, shortId, withShortIds } from "./history.js";
-import { isDenial } from "./problems.js";
+import { entryTitle, firstNackedEntry, nackedEntry, newestUpdate, shortId, withShortIds } from "./history.js";
+import { failsRequests, isDenial } from "./problems.js";
 import { ago, badge, capitalize, count, number, plainCancellation } from "./text.js";
 
 /** @import { Entry, History, Update } from "./history.js" */
@@ -26,7 +26,7 @@ export function timeline(group, current) {
   if (!history) return null;
   const { entries } = history;
   const denial = group.problems.find(isDenial);
-  const urgent = denial ? null : (suspectOf(group) ?? entries[0]);
+  const urgent = denial ? null : (suspectOf(group) ?? (hasLostCause(group, history) ? undefined : entries[0]));
   const preselected = current.older ? entries[0] : urgent;
   const named = entries.filter(({ id }) => id === current.newer);
   const update = selectedUpdate(group, history, current);
@@ -78,6 +78,22 @@ function suspectOf({ history }) {
 }
 
 /**
+ * Whether a cluster has lost its endpoints since the newest configuration, in a publication that is no longer stored. An open
+ * difference would look like the cause.
+ * @param {Group} group
+ * @param {History} history
+ */
+function hasLostCause({ problems, publications, steering }, { entries: [newest] }) {
+  if (steering?.rollout || steering?.rollback) return false;
+  /** @param {Group["problems"][number]} problem */
+  const isLost = ({ publication, since }) =>
+    (publication === undefined || !publications.includes(publication)) &&
+    publication !== newest.publication &&
+    Date.parse(since) > Date.parse(newest.since);
+  return problems.some((problem) => failsRequests(problem) && problem.replica === null && isLost(problem));
+}
+
+/**
  * The update in the address. Without a selection, the last change is open, unless it is routine or the cards are about a
  * configuration.
  * @param {Group} group
@@ -89,6 +105,7 @@ function selectedUpdate(group, history, current) {
   const isSteering = group.steering?.rollout || group.steering?.rollback;
   if (current.newer || current.older || isSteering || suspectOf(group) || group.problems.some(isDenial))
     return undefined;
+  if (hasLostCause(group, history)) return undefined;
   const newest = newestUpdate(history);
   return newest && !history.routine_updates && publicationBefore(group, newest) ? newest : undefined;
 }
@@ -256,7 +273,11 @@ function eventRows(events, key) {
 function details(group, history, to, older) {
   const others = history.entries.filter(({ id, repeated }) => id !== to.id && !repeated);
   const chosen = others.find(({ id }) => id === older);
-  const from = chosen ?? others.find(({ id }) => id === (to.base?.id ?? to.replaced));
+  // A change that has only uncovered an earlier fault does not have that fault in its own difference.
+  const nack = history.nacks?.find((each) => each.first_changed_in && nackedEntry(history, each) === to);
+  const beforeNack = nack && (nack.accepted ?? firstNackedEntry(history, nack)?.replaced);
+  const base = beforeNack ?? to.base?.id;
+  const from = chosen ?? others.find(({ id }) => id === (base ?? to.replaced));
   // A configuration is stored with the endpoints and secrets of its newest entry, which an earlier change did not have.
   const hasReturned = from && history.entries.indexOf(from) < history.entries.indexOf(to);
   const showsUpdates = !to.repeated && !hasReturned;
@@ -276,7 +297,7 @@ function details(group, history, to, older) {
       others.length > 0 && h("label", "Compared with ", menu),
     ),
     from &&
-      from.id === to.base?.id &&
+      from.id === base &&
       h("p.empty", "The nodes ran ", h("code", shortId(from)), " before, so this includes the changes in between."),
     from
       ? showDifference(differencePath(group.name, from.id, to.id), showsUpdates)

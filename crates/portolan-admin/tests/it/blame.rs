@@ -122,6 +122,8 @@ async fn a_nack_is_blamed_on_the_edit_that_first_caused_its_message() {
         edits.push(plane.publish(80, &format!("/{}", edits.len())));
         let nack = &plane.nacked(message).await["nacks"][0];
         assert_eq!(nack["changed_in"]["id"], edits[culprit], "{message}");
+        let first = if culprit > 0 { &edits[0] } else { &Value::Null };
+        assert_eq!(&nack["first_changed_in"]["id"], first, "{message}");
         assert_eq!(nack["other_changes"], edits.len() - 1, "{message}");
         assert_eq!(nack["accepted"], good, "{message}");
     }
@@ -182,7 +184,8 @@ async fn a_rollout_that_completes_below_the_quorum_of_nacks_leaves_a_warning() {
             .unwrap()
             .contains(bad.as_str().unwrap())
     );
-    assert_eq!(of_fleet["commands"][0]["command"], "rollback");
+    // A rollback without a target can return to another NACKed configuration.
+    assert_eq!(of_fleet["commands"], json!([]));
     for node in &errors {
         node.0.lock().unwrap().clear();
     }
@@ -248,4 +251,32 @@ async fn a_cluster_without_endpoints_is_blamed_on_the_publication_that_emptied_o
     assert_eq!(second["publication"], 7);
     assert!(second["reason"].as_str().unwrap().contains(r#""b", "a""#));
     assert_eq!(publish([1, 1, 1], &["a", "b"]).await, Value::Null);
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_emptied_before_the_stored_publications_keeps_its_age() {
+    let plane = Plane::start(Steering::builder());
+    let publish = async |api: u16, web: u16| {
+        let mut snapshot = Snapshot::builder();
+        let listener = build::http_listener("l", ([127, 0, 0, 1], 80).into(), "r");
+        snapshot.add(&listener).unwrap();
+        for resource in services(&[("api", api), ("web", web)], &["api", "web"]) {
+            snapshot.insert(resource).unwrap();
+        }
+        let _ = plane.cache.set(&"edge".to_owned(), snapshot.build());
+        sleep(Duration::from_millis(10)).await;
+    };
+    publish(1, 1).await;
+    plane.join("n").await;
+    let before = SystemTime::now();
+    sleep(Duration::from_millis(10)).await;
+    publish(0, 1).await;
+    let after = SystemTime::now();
+    for port in 2..14 {
+        publish(0, port).await;
+    }
+    let problem = &plane.bed.json("/api/v1/groups/edge").await["problems"][0];
+    assert_eq!(problem["publication"], Value::Null);
+    let since = humantime::parse_rfc3339(problem["since"].as_str().unwrap()).unwrap();
+    assert!((before..after).contains(&since), "{problem}");
 }

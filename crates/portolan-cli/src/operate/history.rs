@@ -124,6 +124,9 @@ fn describe_nack(nack: &NackJson, lines: &mut Lines) {
         let others = count(nack.other_changes as u64, "other rejected change");
         line += &format!(" and in {others}");
     }
+    if let Some(first) = nack.first_changed_in {
+        line += &format!("; the fault can date from {}", first.id);
+    }
     if let Some(accepted) = nack.accepted {
         line += &format!("; last accepted: {accepted}");
     }

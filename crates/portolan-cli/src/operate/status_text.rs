@@ -317,7 +317,10 @@ fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
             .map(|replica| format!(" on {replica}")),
     );
     lines.gap();
-    lines.add(format_args!("{title}, for {}", age(problem.since, now)));
+    let may_be_older = problem.cause == "no_endpoints" && problem.publication.is_none();
+    let bound = if may_be_older { "at least " } else { "" };
+    let duration = age(problem.since, now);
+    lines.add(format_args!("{title}, for {bound}{duration}"));
     match groups {
         [first, _, ..] if !problem.other_reasons.is_empty() => {
             lines.add(format_args!("  {first}: {}", problem.reason));

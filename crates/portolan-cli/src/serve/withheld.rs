@@ -53,7 +53,7 @@ pub(super) fn withheld(
         let folder = folders.path().join(scope.as_deref().unwrap_or_default());
         let folder = folder.display();
         reasons.push(format!(
-            "the files in {folder} are not read until they pause for {INTERVAL:?}"
+            "the files in {folder} are not read until they pause for {INTERVAL:?}; they may be valid, but they keep changing"
         ));
     }
     if reasons.is_empty() {
