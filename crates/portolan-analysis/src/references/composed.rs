@@ -30,5 +30,5 @@ pub(super) fn facts(resource: &Resource) -> Option<Facts> {
     if !of_rest.references().is_empty() || of_rest.may_choose_cluster() {
         return None;
     }
-    Some(shape_of(routes)?.facts().clone())
+    shape_of(routes)?.facts().cloned()
 }

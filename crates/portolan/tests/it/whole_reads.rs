@@ -63,7 +63,6 @@ impl Mesh {
 }
 
 /// Each group has a route configuration of its own.
-#[expect(clippy::ptr_arg, reason = "the key of a group is a `String`")]
 fn sidecar(mesh: &Mesh, group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let address = ([127, 0, 0, 1], 8080).into();
     let first_service = usize::from(group != GROUPS[0]);

@@ -1,7 +1,7 @@
 //! Reads the discovered filters of a resource, and the type of an extension configuration.
 
 use portolan_core::well_known::EXTENSION_CONFIG;
-use portolan_core::{Name, Reference, References, Resource};
+use portolan_core::{Name, References, Resource};
 use portolan_resources::reflect::with_typed_structs_converted;
 
 use crate::schema::location::Location;
@@ -46,8 +46,8 @@ pub(super) fn filters_of(
     let converted = with_typed_structs_converted(resource);
     let resource = converted.as_ref().unwrap_or(resource);
     // The references spare most resources the walk. They cannot replace it, because they have only the first filter of each name.
-    let is_to_config = |reference: &Reference| *reference.target() == EXTENSION_CONFIG;
-    if !resource.facts(reader).references().iter().any(is_to_config) {
+    let mut targets = resource.facts(reader).targets();
+    if !targets.any(|url| *url == EXTENSION_CONFIG) {
         return None;
     }
     let plan = message_named(resource.type_url().message_name())?;
