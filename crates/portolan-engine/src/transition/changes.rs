@@ -9,8 +9,7 @@ use portolan_core::{
 };
 
 use super::client_state::ClientState;
-use super::context::Context;
-use super::plan::Key;
+use super::context::{Context, Key};
 use crate::subscription::Subscription;
 
 /// The changes that one plan has to order.

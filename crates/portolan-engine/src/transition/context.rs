@@ -11,6 +11,9 @@ use super::client_state::ClientState;
 use super::times::SafeTimes;
 use crate::{Nonce, SessionConfig};
 
+/// The type and name of a resource.
+pub(super) type Key = (TypeUrl, Name);
+
 /// The inputs of one decision of the planner.
 pub(super) struct Context<'a> {
     pub(super) config: &'a SessionConfig,

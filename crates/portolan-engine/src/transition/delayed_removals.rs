@@ -16,10 +16,10 @@ use portolan_core::{Name, ResourceSet};
 
 use super::changes::TypeChange;
 use super::client_state::Status;
-use super::context::Context;
+use super::context::{Context, Key};
 use super::former_users::{FormerUsers, Usage};
 use super::known_clusters::KnownClusters;
-use super::plan::{Key, Plan, RemovalDetails};
+use super::plan::{Plan, RemovalDetails};
 use super::reconnect::clocks::{PreviousClocks, RemovalClock};
 use super::used_clusters::{KeptOfType, used_removed_clusters};
 use crate::{RemovalDelay, RemovalDelayEnd};

@@ -13,8 +13,8 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::changes::TypeChange;
 use super::client_state::{ClientState, Status};
-use super::context::Context;
-use super::plan::{Key, Plan};
+use super::context::{Context, Key};
+use super::plan::Plan;
 use super::preconditions::patterns_of;
 use super::reconnect::clocks::{PreviousClocks, RemovalClock};
 use super::times::SafeTimes;

@@ -16,9 +16,8 @@ use portolan_core::{Draining, Name, ResourceSet, TypeUrl};
 
 use super::changes::TypeChange;
 use super::client_state::ClientState;
-use super::context::Context;
+use super::context::{Context, Key};
 use super::deleted_backends::DeletedBackends;
-use super::plan::Key;
 use crate::Variant;
 
 /// The references that permitted changes dropped.

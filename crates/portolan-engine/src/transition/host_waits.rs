@@ -19,9 +19,8 @@ use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 
 use super::candidates::Candidates;
 use super::client_state::Status;
-use super::context::Context;
+use super::context::{Context, Key};
 use super::empty_clusters::is_failing;
-use super::plan::Key;
 use super::units::{Obstacle, Unit};
 use super::waits::{EarlyEnd, HostClocks, LongClock, Mix, WaitEnd};
 use super::warming::AwaitedClusters;

@@ -4,11 +4,9 @@ use core::time::Duration;
 
 use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl};
 
+use super::context::Key;
 use super::warming::NewCluster;
 use crate::{Event, RemovalDelay, RemovalDelayEnd};
-
-/// The type and name of a resource.
-pub(super) type Key = (TypeUrl, Name);
 
 /// The state of a delayed removal, as an event reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

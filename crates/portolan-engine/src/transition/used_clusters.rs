@@ -10,8 +10,7 @@ use alloc::vec::Vec;
 use portolan_core::{Name, TypeUrl};
 
 use super::changes::TypeChange;
-use super::context::Context;
-use super::plan::Key;
+use super::context::{Context, Key};
 
 /// The referrers of one type that keep their previous state.
 pub(super) struct KeptOfType<'a> {
