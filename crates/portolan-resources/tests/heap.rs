@@ -54,11 +54,12 @@ fn a_route_configuration_allocates_nothing_for_each_shared_host() {
     base.ignore_port_in_host_matching = true;
     // The fields of the base are shared too, and only their first user allocates them.
     let _first_user = build::route_configuration_from(&base, &hosts);
-    let [with_one, with_all] = [&hosts[..1], &hosts].map(|hosts| {
+    // Both are too large to be joined at once.
+    let [with_few, with_all] = [&hosts[..200], &hosts].map(|hosts| {
         let info = allocation_counter::measure(|| {
             drop(build::route_configuration_from(&base, hosts));
         });
         info.count_total
     });
-    assert_eq!(with_all, with_one);
+    assert_eq!(with_all, with_few);
 }

@@ -210,7 +210,7 @@ proptest! {
         // The hosts keep their results as long as a resource has them.
         let mut in_use = Vec::new();
         for body in bodies {
-            let builder = Resource::builder(ROUTE, "r", body.clone());
+            let builder = Resource::builder(ROUTE, "r", body);
             for ((checks, reader), checker) in loops.iter().zip(&mut checkers) {
                 let whole = builder.clone().build().unwrap();
                 let composed = builder.clone().version("1".repeat(LARGE)).build().unwrap();
