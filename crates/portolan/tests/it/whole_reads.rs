@@ -62,7 +62,7 @@ impl Mesh {
     }
 }
 
-/// Each group has a route configuration of its own.
+/// Each group has a different route configuration.
 fn sidecar(mesh: &Mesh, group: &String, out: &mut SnapshotBuilder) -> Result<(), BoxError> {
     let address = ([127, 0, 0, 1], 8080).into();
     let first_service = usize::from(group != GROUPS[0]);
