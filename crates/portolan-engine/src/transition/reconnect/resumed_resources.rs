@@ -10,8 +10,9 @@
 //!   removal of such a cluster is delayed, the server re-sends it alone, so that Envoy ACKs it and a later stream can remove it.
 
 use alloc::vec::Vec;
+use core::cell::OnceCell;
 
-use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, View};
+use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, TypeUrl, View};
 
 use super::claim::Claim;
 use super::other_replica::with_delayed_removals;
@@ -32,9 +33,11 @@ pub(in crate::transition) fn reconstruct(
 ) -> Option<ResourceSet> {
     let known = KnownSets {
         published: cx.target.set(client.url())?,
-        history: view.history(client.url()),
+        view,
+        url: client.url(),
+        history: OnceCell::new(),
     };
-    if is_implausible(client, known.iter().map(ResourceSet::len).max()?) {
+    if is_implausible(client, &known) {
         return None;
     }
 
@@ -65,22 +68,27 @@ pub(in crate::transition) fn reconstruct(
     Some(shared.cloned().unwrap_or(resources))
 }
 
-/// Whether the client lists so many more names than a set has that its resources count as unknown.
-fn is_implausible(client: &dyn ClientState, known: usize) -> bool {
+/// Whether the client lists so many more names than any set has that its resources count as unknown.
+fn is_implausible(client: &dyn ClientState, known: &KnownSets<'_>) -> bool {
     let claimed = client.delivered().claimed_names().count();
-    claimed.max(client.subscription().len()) > known + MAX_SURPLUS
+    let names = claimed.max(client.subscription().len());
+    known.iter().all(|set| names > set.len() + MAX_SURPLUS)
 }
 
 /// The sets of one type that the server knows.
 struct KnownSets<'a> {
     published: &'a ResourceSet,
-    history: Vec<ResourceSet>,
+    view: &'a dyn View,
+    url: &'a TypeUrl,
+    /// Most clients have the published set, and a cache may have to decode its history.
+    history: OnceCell<Vec<ResourceSet>>,
 }
 
 impl KnownSets<'_> {
     /// Newest first.
     fn iter(&self) -> impl Iterator<Item = &ResourceSet> {
-        core::iter::once(self.published).chain(&self.history)
+        let history = || self.history.get_or_init(|| self.view.history(self.url));
+        core::iter::once(self.published).chain(core::iter::once_with(history).flatten())
     }
 
     /// The set of a response with this version: a published one, or one from a transition of this server.
