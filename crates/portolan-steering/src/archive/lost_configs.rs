@@ -52,11 +52,15 @@ impl Archive {
 
     /// Whether a store has left out resources of some configuration. Only such a configuration can prove to be lost later.
     pub(super) fn has_pending_names(&self) -> bool {
-        self.configs()
-            .any(|config| self.types.has_pending(&config.snapshot))
+        self.decoded_snapshots()
+            .any(|snapshot| self.types.has_pending(snapshot))
     }
 
     fn is_lost(&self, config: &Config) -> bool {
+        if config.snapshot.if_decoded().is_none() {
+            // The release that wrote it has done this check.
+            return false;
+        }
         let snapshot = self.fill(config);
         if fits_id(&snapshot, config.id) || self.types.has_pending(&snapshot) {
             return false;

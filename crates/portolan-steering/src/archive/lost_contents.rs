@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, HashMap};
 use portolan_core::well_known::ENDPOINT;
 use prost::Message;
 
-use super::contents::{ContentId, ContentIds, ContentReader, Fault};
+use super::contents::{ContentId, ContentReader, Fault};
 use super::messages::{
     Header, SHARING_FORMAT, StoredArchive, StoredConfig, StoredSet, name_hash, with_padding,
 };
@@ -54,8 +54,7 @@ struct Position {
 pub(crate) fn without_lost_contents(
     entries: &[Vec<u8>],
     index: &[u8],
-    intact: &ContentIds,
-    reader: &mut ContentReader<'_>,
+    reader: &ContentReader,
 ) -> Result<Option<Reduced>, Fault> {
     let header = Header::decode(index)?;
     if header.format > SHARING_FORMAT {
@@ -76,7 +75,7 @@ pub(crate) fn without_lost_contents(
         for set in &mut log.sets {
             let is_endpoints = set.type_url == ENDPOINT.as_str();
             let last = last_sets.entry(set.type_url.clone()).or_default();
-            last.apply(set, is_endpoints, intact, reader)?;
+            last.apply(set, is_endpoints, reader);
             if is_endpoints && sets_of_model.contains(&positions.len()) {
                 endpoints_of_model.extend(last.names.keys().chain(&last.gaps.names).copied());
             }
@@ -116,13 +115,7 @@ pub(crate) fn without_lost_contents(
 
 impl LastSet {
     /// Applies the next difference, and removes the lost upserts from it.
-    fn apply(
-        &mut self,
-        set: &mut StoredSet,
-        is_endpoints: bool,
-        intact: &ContentIds,
-        reader: &mut ContentReader<'_>,
-    ) -> Result<(), Fault> {
+    fn apply(&mut self, set: &mut StoredSet, is_endpoints: bool, reader: &ContentReader) {
         let inline = set.upserts.iter().map(|resource| &resource.name);
         for name in inline.chain(&set.removals).chain(&set.pending) {
             self.gaps.names.remove(&name_hash(name));
@@ -132,14 +125,13 @@ impl LastSet {
         let hashes = std::mem::take(&mut set.shared_names);
         let mut intact_ids = Vec::new();
         for (number, id) in ContentId::list(&ids).enumerate() {
-            if intact.contains(&id) {
-                let name = reader.name(id)?;
-                let hash = name_hash(&name);
+            if let Ok(content) = reader.content(id) {
+                let hash = name_hash(content.name());
                 intact_ids.extend(id.0);
                 set.shared_names.push(hash);
                 self.gaps.names.remove(&hash);
                 if is_endpoints {
-                    self.names.insert(hash, name);
+                    self.names.insert(hash, content.name().to_owned());
                 }
             } else if let Some(hash) = hashes.get(number) {
                 self.gaps.names.insert(*hash);
@@ -150,6 +142,5 @@ impl LastSet {
             }
         }
         set.shared = intact_ids.into();
-        Ok(())
     }
 }

@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// The secrets that a store gets, from the fewest to the most.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Secrets {
     Omit,
     /// The resources of a configuration that contain a secret, but no SDS resources. This is no setting of users.

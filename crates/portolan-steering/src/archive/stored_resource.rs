@@ -8,7 +8,7 @@ use bytes::Bytes;
 use portolan_core::{Resource, ResourceError, ResourceFailure, TypeUrl};
 use prost::Message;
 
-#[derive(Message)]
+#[derive(Clone, Message)]
 pub(super) struct StoredResource {
     #[prost(string, tag = "1")]
     pub(super) name: String,
@@ -63,7 +63,7 @@ impl StoredResource {
     pub(super) fn restore(
         self,
         url: &TypeUrl,
-        known: &mut RestoredResources,
+        known: Option<&mut RestoredResources>,
     ) -> Result<Resource, ResourceError> {
         if let Some(message) = self.failure {
             let failure = ResourceFailure::from_code(self.failure_code, message)?;
@@ -78,6 +78,9 @@ impl StoredResource {
         if let Some(ttl) = self.ttl_nanos {
             builder = builder.ttl(Duration::from_nanos(ttl));
         }
+        let Some(known) = known else {
+            return builder.build();
+        };
         match known.0.entry((self.name, self.version)) {
             Entry::Occupied(entry) => builder.build_onto(Some(entry.get())),
             Entry::Vacant(entry) => Ok(entry.insert(builder.build()?).clone()),

@@ -112,7 +112,7 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
         if group.is_only_history() || group.has_ended() {
             return None;
         }
-        Some(group.newest_model()?.snapshot.clone())
+        Some(Snapshot::clone(&group.newest_model()?.snapshot))
     }
 
     /// Also deletes the history of the group, in memory and on the disk. Its decisions remain, and for a day also the

@@ -10,10 +10,10 @@ use crate::settings::Settings;
 ///
 /// If the model removed endpoints or a secret together with all references to them, they come from the first of the `earlier`
 /// snapshots that has them. If the model still refers to them, their removal is meant for the nodes, and passes.
-pub(crate) fn compose(
+pub(crate) fn compose<'a>(
     config: &Snapshot,
     model: &Snapshot,
-    earlier: &[&Snapshot],
+    earlier: impl IntoIterator<Item = &'a Snapshot> + Clone,
     settings: &Settings,
 ) -> Snapshot {
     let (types, references) = (&settings.types, &*settings.references);
@@ -35,11 +35,11 @@ pub(crate) fn compose(
 
 /// Adds the endpoints and secrets that `referrers` need, directly or indirectly, and to which the `model` no longer refers. Each comes
 /// from the first of the `donors` that has it.
-fn add_abandoned(
+fn add_abandoned<'a>(
     snapshot: &Snapshot,
     mut referrers: Vec<Resource>,
     model: &Snapshot,
-    donors: &[&Snapshot],
+    donors: impl IntoIterator<Item = &'a Snapshot> + Clone,
     references: &dyn References,
 ) -> Snapshot {
     let followed_types = [ENDPOINT, LOCALITY_ENDPOINT, SECRET];
@@ -62,7 +62,12 @@ fn add_abandoned(
             if !is_abandoned {
                 continue;
             }
-            for resource in donors.iter().copied().find_map(find).unwrap_or_default() {
+            for resource in donors
+                .clone()
+                .into_iter()
+                .find_map(find)
+                .unwrap_or_default()
+            {
                 if out.insert_shared(resource.clone()).is_ok() {
                     referrers.push(resource);
                 }

@@ -1,6 +1,7 @@
 //! A configuration: its id, the types that belong to it, and its combination with the other types of a snapshot.
 
 pub(crate) mod compose;
+pub(crate) mod on_demand;
 pub(crate) mod stored_ids;
 pub(crate) mod trust;
 pub(crate) mod types;
@@ -15,6 +16,8 @@ use portolan_core::well_known::FILTER_CHAIN;
 use portolan_core::{Name, ResourceSet, Snapshot, TypeUrl, Version};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+
+use self::on_demand::OnDemand;
 
 /// The built-in types of a configuration. The quarantine only divides these.
 pub(crate) use portolan_cache::CONFIGURATION as STEERED;
@@ -109,7 +112,7 @@ pub struct InvalidConfigId(String);
 pub(crate) struct Config {
     /// Differs from the id of `snapshot` if a store left out resources with secrets. Their names are pending.
     pub(crate) id: ConfigId,
-    pub(crate) snapshot: Snapshot,
+    pub(crate) snapshot: OnDemand<Snapshot>,
     pub(crate) since: SystemTime,
     /// The label with which the model changed to this configuration. `snapshot` has that of the last change of endpoints.
     pub(crate) label: Option<String>,
@@ -126,7 +129,7 @@ impl Config {
         Self {
             id: ConfigId::of(&snapshot),
             label: label_of(&snapshot),
-            snapshot,
+            snapshot: snapshot.into(),
             since,
             omitted: BTreeMap::new(),
             trust: None,

@@ -15,7 +15,7 @@ use crate::bed::{Replica, run, with};
 use crate::disk::{on_disk, open};
 
 /// A sidecar with 30 services from `first` on: a cluster, endpoints and a virtual host for each.
-fn sidecar(first: usize, revision: usize) -> Snapshot {
+pub(crate) fn sidecar(first: usize, revision: usize) -> Snapshot {
     let mut snapshot = Snapshot::builder();
     let mut routes = b"\x0a\x01r".to_vec();
     for service in (first..first + 30).map(|number| format!("service-{number}")) {
@@ -37,12 +37,12 @@ fn publish(replica: &Replica, group: &str, snapshot: &Snapshot) {
     assert_eq!(replica.0.steering().status(group).unwrap().errors, [""; 0]);
 }
 
-async fn stop(replica: Replica) {
+pub(crate) async fn stop(replica: Replica) {
     drop(replica);
     run(&mut [], 1).await;
 }
 
-fn number(directory: impl AsRef<Path>, query: &str) -> i64 {
+pub(crate) fn number(directory: impl AsRef<Path>, query: &str) -> i64 {
     let connection = Connection::open(directory.as_ref().join("db")).unwrap();
     connection.query_row(query, [], |row| row.get(0)).unwrap()
 }

@@ -11,6 +11,7 @@ mod disk_answers;
 mod disk_contents;
 mod disk_endpoints;
 mod disk_faults;
+mod disk_history;
 mod disk_repair;
 mod disk_secrets;
 mod expiry;

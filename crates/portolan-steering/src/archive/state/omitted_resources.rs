@@ -15,11 +15,11 @@ impl Archive {
 
     pub(in crate::archive) fn fill(&self, config: &Config) -> Snapshot {
         if !self.types.has_pending(&config.snapshot) {
-            return config.snapshot.clone();
+            return Snapshot::clone(&config.snapshot);
         }
         // The publisher can mark names as pending too. The id then covers these names.
         if config.omitted.is_empty() && fits_id(&config.snapshot, config.id) {
-            return config.snapshot.clone();
+            return Snapshot::clone(&config.snapshot);
         }
         // Without stored versions, only the id of the whole configuration can confirm the newest resources.
         let newest = self.fill_with(config, |_| true);

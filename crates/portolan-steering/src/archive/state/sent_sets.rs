@@ -3,6 +3,7 @@
 use portolan_core::{ResourceSet, Snapshot, TypeUrl};
 
 use super::Archive;
+use crate::configuration::on_demand::OnDemand;
 
 /// The number of sent sets of each type.
 const MAX_SENT: usize = 16;
@@ -19,7 +20,13 @@ impl Archive {
             if !self.types.contains(url) || !is_requested(url) || set.has_pending() {
                 continue;
             }
-            if self.sent(url).any(|sent| sent.same_content(set)) {
+            // A second entry for a set that is not decoded yet only displaces the oldest one.
+            let is_equal = |known: &ResourceSet| known.same_content(set);
+            if self
+                .sent(url)
+                .filter_map(OnDemand::if_decoded)
+                .any(is_equal)
+            {
                 continue;
             }
             if self.sent(url).count() >= MAX_SENT
@@ -27,26 +34,26 @@ impl Archive {
             {
                 self.sent.remove(oldest);
             }
-            self.sent.push((url.clone(), set.clone()));
+            self.sent.push((url.clone(), set.clone().into()));
             // The write that removes a configuration from the history has this entry.
             let mut in_history = self
                 .history
                 .iter()
                 .rev()
-                .filter_map(|config| config.snapshot.set(url));
-            needs_write |= !in_history.any(|stored| stored.same_content(set));
+                .filter_map(|config| config.snapshot.if_decoded()?.set(url));
+            needs_write |= !in_history.any(is_equal);
         }
         needs_write
     }
 
-    /// The sets of a type that a reconnecting client may have.
-    pub(crate) fn sets(&self, url: &TypeUrl) -> Vec<ResourceSet> {
-        let configs = self.configs().filter(|_| self.types.contains(url));
-        let published = configs.filter_map(|config| config.snapshot.set(url));
-        self.sent(url).chain(published).cloned().collect()
+    /// The sets of a type that a reconnecting client may have, the most likely one first. The iterator decodes them as it advances.
+    pub(crate) fn sets(&self, url: &TypeUrl) -> impl Iterator<Item = &ResourceSet> {
+        let configs = self.configs().filter(move |_| self.types.contains(url));
+        let published = configs.filter_map(move |config| config.snapshot.set(url));
+        self.sent(url).map(|set| &**set).chain(published)
     }
 
-    fn sent(&self, url: &TypeUrl) -> impl Iterator<Item = &ResourceSet> {
+    fn sent(&self, url: &TypeUrl) -> impl Iterator<Item = &OnDemand<ResourceSet>> {
         self.sent
             .iter()
             .rev()

@@ -60,7 +60,7 @@ fn may_use(stream: &Stream, pieces: &[Piece], without: &Snapshot, archive: &Arch
         });
     }
     // The client may have got the quarantined set from another replica.
-    let mut sets = archive.sets(url);
+    let mut sets = Vec::from_iter(archive.sets(url).cloned());
     sets.push(set_of(without, url));
     stream.claims.may_include(url, pieces, &sets)
 }

@@ -61,7 +61,7 @@ pub(crate) fn recognize(state: &mut GroupState, id: u64) -> Option<Recognized> {
                 candidate.fits &= fits(claim, &set) || has_only_leftovers(claim, url, &set);
                 candidate.equal_types += usize::from(claim.is_all_of(&set));
             }
-        } else if archive.sets(url).iter().any(|sent| fits(claim, sent)) {
+        } else if archive.sets(url).any(|sent| fits(claim, sent)) {
             // A transition or a probe of this replica has sent the set, so the other types decide.
             is_guess = true;
         } else if matches!(claim, Claim::Version(_)) && has_labels(archive, url) {
@@ -97,7 +97,8 @@ fn has_only_leftovers(claim: &Claim, url: &TypeUrl, set: &ResourceSet) -> bool {
     *url != LISTENER && set.diff_from(claimed).upserts().is_empty()
 }
 
-/// The served configuration, and then the others from the newest to the oldest, as this stream would get them.
+/// The served configuration, and then the others from the newest to the oldest, as this stream would get them. The list ends with
+/// the first exact match, because no later configuration can fit better, and after a restart it would have to be decoded.
 fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<Candidate>> {
     let decisions = state.decisions();
     let mut configs = vec![state.served()?];
@@ -118,13 +119,20 @@ fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<Candidate>> {
         } else {
             state.archive.filled(config)
         };
-        if let Some(snapshot) = snapshot {
-            candidates.push(Candidate {
-                id: config,
-                snapshot,
-                fits: true,
-                equal_types: 0,
-            });
+        let Some(snapshot) = snapshot else {
+            continue;
+        };
+        let is_exact_match = state.streams.get(id)?.claims.iter().all(|(url, claim)| {
+            matches!(claim, Claim::Set(_)) && claim.is_all_of(&set_of(&snapshot, url))
+        });
+        candidates.push(Candidate {
+            id: config,
+            snapshot,
+            fits: true,
+            equal_types: 0,
+        });
+        if is_exact_match {
+            break;
         }
     }
     Some(candidates)

@@ -162,7 +162,9 @@ fn withheld_with(state: &GroupState, suspect: &Suspect) -> Option<Vec<String>> {
 }
 
 fn past_config(state: &GroupState, config: &Config) -> PastConfig {
-    let sets = config.snapshot.sets();
+    // A snapshot that is not decoded yet omits nothing.
+    let snapshot = config.snapshot.if_decoded();
+    let sets = snapshot.iter().flat_map(|snapshot| snapshot.sets());
     PastConfig {
         id: config.id,
         since: config.since,

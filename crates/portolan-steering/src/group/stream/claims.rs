@@ -63,10 +63,9 @@ impl Claims {
             let Some(claim) = self.by_type.get_mut(url) else {
                 continue;
             };
-            let sets = archive.sets(url);
-            if let Some(set) = sets.into_iter().find(|set| claim.is_all_of(set)) {
+            if let Some(set) = archive.sets(url).find(|set| claim.is_all_of(set)) {
                 // All streams share the set, so a wildcard stream needs no memory for each resource.
-                *claim = Claim::Set(set);
+                *claim = Claim::Set(set.clone());
             } else if let Claim::Resources(versions) = claim {
                 // The slices would keep the whole request in memory.
                 for (name, version) in versions {

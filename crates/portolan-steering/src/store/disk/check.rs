@@ -4,12 +4,11 @@ use std::path::Path;
 
 use rusqlite::{Connection, ErrorCode};
 
-use super::contents;
 use super::log::{self, Rows};
 use super::restore::Restoration;
 use super::schema;
 use super::statements::Statements;
-use crate::archive::{ContentIds, contents_of};
+use crate::archive::{ContentId, KnownContents, contents_of};
 
 /// The result of the check.
 pub(super) enum Health {
@@ -67,25 +66,26 @@ fn inspect(connection: &Connection) -> rusqlite::Result<Health> {
     }
     schema::number(&transaction, "SELECT revision FROM clock")?;
     let restoration = Restoration::read(&transaction)?;
-    let is_surely_intact = restoration.has_all_groups()
-        && contents::are_others_intact(&transaction, &restoration.contents.known)?;
-    if !is_surely_intact && let Some(text) = damaged_row(&transaction)? {
+    if restoration.has_damaged_content {
+        let text = "the checksum of a stored resource is wrong";
+        return damaged(text.to_owned(), Extent::Rows);
+    }
+    if !restoration.has_all_groups()
+        && let Some(text) = damaged_group(&transaction, &restoration.contents.known)?
+    {
         return damaged(text, Extent::Rows);
     }
     Ok(Health::Intact(Box::new(restoration)))
 }
 
-/// Describes the first row with a wrong checksum, or that lacks a content.
-fn damaged_row(transaction: &Connection) -> rusqlite::Result<Option<String>> {
-    let contents = contents::check(transaction)?;
-    if !contents.damaged_rows.is_empty() {
-        return Ok(Some(
-            "the checksum of a stored resource is wrong".to_owned(),
-        ));
-    }
+/// Describes the first group with a wrong checksum, or that lacks a content.
+fn damaged_group(
+    transaction: &Connection,
+    intact: &KnownContents,
+) -> rusqlite::Result<Option<String>> {
     for group in log::groups(transaction)? {
         let rows = intact_rows(transaction, &group)?;
-        if !rows.is_some_and(|rows| has_all_contents(&rows, &contents.intact)) {
+        if !rows.is_some_and(|rows| has_all_contents(&rows, |id| intact.has(id))) {
             return Ok(Some(format!(
                 "the checksum of the group {group:?} is wrong, or it lacks a resource"
             )));
@@ -102,9 +102,9 @@ pub(super) fn intact_rows(transaction: &Connection, group: &str) -> rusqlite::Re
     }
 }
 
-pub(super) fn has_all_contents(rows: &Rows, intact: &ContentIds) -> bool {
+pub(super) fn has_all_contents(rows: &Rows, is_intact: impl Fn(ContentId) -> bool) -> bool {
     let mut ids = rows.entries.iter().flat_map(|entry| contents_of(entry));
-    ids.all(|id| intact.contains(&id))
+    ids.all(is_intact)
 }
 
 /// Whether the content of the file has caused an error. Other errors, such as a lock or a failed read, may pass, and must cost no data.

@@ -131,7 +131,7 @@ pub(super) fn restore(
     group: &str,
     checksum_of_index: i64,
     archive: &mut Archive,
-    reader: &mut ContentReader<'_>,
+    reader: &ContentReader,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let ids = match read(statements, group, checksum_of_index)? {
         Stored::Nothing => return Ok(()),
@@ -160,7 +160,8 @@ pub(super) fn restore(
             Err(error) => result = Err(error),
         }
     }
-    model.snapshot = model.snapshot.with_sets([(ENDPOINT, endpoints.finish())]);
+    let edited = model.snapshot.with_sets([(ENDPOINT, endpoints.finish())]);
+    model.snapshot = edited.into();
     result
 }
 
@@ -185,11 +186,10 @@ mod tests {
         let connection = Connection::open_in_memory().unwrap();
         let mut statements = Statements::new(&connection);
         put(&mut statements, "edge", 1, &[]).unwrap();
-        let mut load = |_| Err("no content".into());
-        let mut reader = ContentReader::new(&mut load);
+        let reader = ContentReader::default();
         let mut fails = |group, checksum| {
             let mut archive = Archive::default();
-            restore(&mut statements, group, checksum, &mut archive, &mut reader).is_err()
+            restore(&mut statements, group, checksum, &mut archive, &reader).is_err()
         };
         assert!(!fails("edge", 1));
         assert!(!fails("other", 2));

@@ -16,7 +16,7 @@ use super::files::with_suffix;
 use super::overlay::{self, Stored};
 use super::statements::Statements;
 use super::{contents, log, salvage, schema};
-use crate::archive::{ContentReader, Reduced, without_lost_contents};
+use crate::archive::{Reduced, without_lost_contents};
 
 type Fault = Box<dyn Error + Send + Sync>;
 
@@ -161,23 +161,19 @@ fn rebuild(file: &mut Connection) -> Result<Remains, Fault> {
 
 fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    let contents = contents::check(&transaction)?;
-    for row in contents.damaged_rows {
+    let scan = contents::scan(&transaction)?;
+    for row in &scan.damaged_rows {
         transaction.execute("DELETE FROM contents WHERE rowid = ?", [row])?;
     }
     let mut remains = Remains::default();
-    let mut select = transaction.prepare(contents::SELECT);
-    let mut load = |id| contents::load(&mut select, id);
-    let mut reader = ContentReader::new(&mut load);
     for group in log::groups(&transaction)? {
         let mut reduced = None;
         if let Some(rows) = intact_rows(&transaction, &group)? {
-            if has_all_contents(&rows, &contents.intact) {
+            if has_all_contents(&rows, |id| scan.reader.has(id)) {
                 remains.whole_groups += 1;
                 continue;
             }
-            reduced =
-                without_lost_contents(&rows.entries, &rows.index, &contents.intact, &mut reader)?;
+            reduced = without_lost_contents(&rows.entries, &rows.index, &scan.reader)?;
         }
         if let Some(reduced) = reduced {
             replace_rows(&transaction, &group, &reduced)?;
@@ -189,8 +185,6 @@ fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
             remains.lost_groups += 1;
         }
     }
-    drop(reader);
-    drop(select);
     transaction.execute_batch("DELETE FROM logs WHERE name NOT IN (SELECT name FROM archives)")?;
     let records = "SELECT count(*) FROM decisions WHERE key LIKE 'decisions/%'";
     remains.records = schema::number(&transaction, records)?;
