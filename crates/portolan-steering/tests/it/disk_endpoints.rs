@@ -82,7 +82,8 @@ async fn counting_index_writes(model: &Snapshot) -> (TempDir, Replica, impl Fn()
     run(&mut [], 1).await;
     let connection = Connection::open(directory.path().join("db")).unwrap();
     let count_writes = "CREATE TABLE writes (name);
-        CREATE TRIGGER counted AFTER INSERT ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
+        CREATE TRIGGER inserted AFTER INSERT ON archives BEGIN INSERT INTO writes VALUES (new.name); END;
+        CREATE TRIGGER updated AFTER UPDATE ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
     connection.execute_batch(count_writes).unwrap();
     let index_writes = move || {
         let count = connection.query_row("SELECT count(*) FROM writes", [], |row| row.get(0));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use portolan_core::well_known::{CLUSTER, ROUTE};
-use portolan_core::{Resource, Snapshot, SnapshotWriter};
+use portolan_core::{Resource, Snapshot};
 use portolan_steering::{ConfigId, HoldCause, Until};
 use portolan_testkit::fixture;
 use rusqlite::Connection;
@@ -13,12 +13,19 @@ use crate::bed::{GROUP, Replica, fleet, model, routes, run};
 use crate::disk::on_disk;
 use crate::disk_contents::{bodies, number, sidecar, stop};
 
+/// Also lets the decisions settle. A pending one would keep a copy of the previous configuration, which the start decodes.
+async fn publish(replica: &Replica, snapshot: &Snapshot) -> ConfigId {
+    let id = replica.publish(snapshot);
+    run(&mut [], 1).await;
+    id
+}
+
 /// Stores a history of four configurations, which differ in all their virtual hosts.
 async fn store_history(directory: &Path) -> Vec<Snapshot> {
     let replica = Replica::start(on_disk(directory));
     let published = Vec::from_iter((0..4).map(|revision| sidecar(revision, revision)));
     for snapshot in &published {
-        replica.publish(snapshot);
+        publish(&replica, snapshot).await;
     }
     stop(replica).await;
     published
@@ -92,7 +99,7 @@ async fn the_history_outlasts_a_second_process_that_sweeps_its_contents() {
     let second = Replica::start(on_disk(&directory).with_history(1));
     let old_hosts = format!("SELECT count(*) FROM contents WHERE {HOSTS_OF_REVISION_1}");
     for revision in 100..300 {
-        second.publish(&sidecar(0, revision));
+        publish(&second, &sidecar(0, revision)).await;
         if number(&directory, &old_hosts) == 0 {
             break;
         }
@@ -102,7 +109,7 @@ async fn the_history_outlasts_a_second_process_that_sweeps_its_contents() {
 
     // This write replaces the other process's log, so it must store the swept contents again.
     published.push(sidecar(4, 4));
-    first.publish(&published[4]);
+    publish(&first, &published[4]).await;
     assert_history(&first, &published);
     stop(first).await;
     let third = Replica::start(on_disk(&directory));
@@ -115,7 +122,7 @@ async fn frequent_restarts_do_not_prevent_sweeps() {
     let directory = tempdir().unwrap();
     for revision in 1..60 {
         let replica = Replica::start(on_disk(&directory).with_history(2));
-        replica.publish(&sidecar(0, revision));
+        publish(&replica, &sidecar(0, revision)).await;
         stop(replica).await;
     }
     let old_hosts = format!("SELECT count(*) FROM contents WHERE {HOSTS_OF_REVISION_1}");
@@ -155,7 +162,7 @@ async fn random_histories_survive_restarts_whether_or_not_they_were_decoded() {
                 }
             };
             snapshot = next.build();
-            let id = replica.publish(&snapshot);
+            let id = publish(&replica, &snapshot).await;
             expected.retain(|earlier| ConfigId::of(earlier) != id);
             expected.push(snapshot.clone());
             expected.drain(..expected.len().saturating_sub(HISTORY));

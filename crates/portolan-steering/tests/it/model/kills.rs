@@ -175,7 +175,8 @@ async fn a_group_writes_the_model_and_the_end_of_a_shared_rollout() {
     let mut bed = Bed::start().await;
     let connection = Connection::open(bed.directory.path().join("first")).unwrap();
     let count_writes = "CREATE TABLE writes (name);
-        CREATE TRIGGER counted AFTER INSERT ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
+        CREATE TRIGGER inserted AFTER INSERT ON archives BEGIN INSERT INTO writes VALUES (new.name); END;
+        CREATE TRIGGER updated AFTER UPDATE ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
     connection.execute_batch(count_writes).unwrap();
     bed.mesh.publish(|group| own(group, 2));
     bed.mesh.run(TIMES[2]).await;
