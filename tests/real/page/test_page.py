@@ -577,6 +577,16 @@ class PageTest(unittest.TestCase):
             expect(self.page.locator("#notes")).to_contain_text("draining")
             expect(self.page.locator("#notes")).to_be_visible(visible=is_visible)
 
+    def test_the_header_states_the_delay_of_a_large_fleet(self) -> None:
+        self.fleet.publish("edge", "web")
+        self.open()
+        fleet = self.page.request.get(f"{self.fleet.address}api/v1/fleet?fresh").json()
+        headers = {"ETag": '"1"', "Portolan-Read-Interval": "5"}
+        self.page.route(re.compile(r"/api/v1/fleet\?wait="), lambda route: None)
+        self.page.route("**/api/v1/fleet", lambda route: route.fulfill(json=fleet, headers=headers))
+        self.page.reload()
+        expect(self.page.locator("#connection")).to_have_text("Live from test, up to 5 s old")
+
     def test_a_group_shows_its_resources_and_differences(self) -> None:
         self.fleet.publish("edge", "web")
         self.fleet.connect("edge-1")

@@ -103,7 +103,7 @@ export function showReplicas(replicas, current) {
 }
 
 /** Shows that the data is live, or why it is not. The tab's title describes the fleet only while the page follows it. */
-export function showConnection({ nodes, replica }, { state, error, confirmedAt }) {
+export function showConnection({ nodes, replica }, { state, error, confirmedAt, maxAge }) {
   document.body.classList.toggle("is-live", state === "live");
   document.body.classList.toggle("is-away", Boolean(error));
   const set = (title, ...text) => {
@@ -111,7 +111,8 @@ export function showConnection({ nodes, replica }, { state, error, confirmedAt }
     render(connection, text);
   };
   if (state === "live") {
-    set(liveTitle, `Live${replica ? ` from ${replica}` : ""}`);
+    const age = maxAge > 1 ? `, up to ${maxAge} s old` : "";
+    set(liveTitle, `Live${replica ? ` from ${replica}` : ""}${age}`);
   } else if (state === "paused") {
     set("Fleet: paused while hidden", "Paused");
   } else if (state === "connecting") {

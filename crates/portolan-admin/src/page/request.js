@@ -34,7 +34,8 @@ export class RequestError extends Error {
  */
 
 /**
- * Returns `text: null` if the `etag` is still valid. Throws a `RequestError`.
+ * Returns `text: null` if the `etag` is still valid. `readInterval` is in seconds, and 0 except for the fleet. Throws a
+ * `RequestError`.
  * @param {string} path
  * @param {Options} options
  */
@@ -42,10 +43,11 @@ export async function request(path, options) {
   const { response, text } = await exchange(path, options);
   const { status } = response;
   const etag = response.headers.get("ETag");
-  if (status === 304) return { etag, text: null };
+  const readInterval = Number(response.headers.get("Portolan-Read-Interval"));
+  if (status === 304) return { etag, readInterval, text: null };
   // A proxy can answer with the status 200 and its own sign-in page.
   const isJson = response.headers.get("Content-Type")?.startsWith("application/json");
-  if (response.ok && isJson) return { etag, text };
+  if (response.ok && isJson) return { etag, readInterval, text };
   const message = errorIn(text);
   throw new RequestError(message ?? `HTTP status ${status}`, status, message !== null);
 }

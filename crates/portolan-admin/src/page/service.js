@@ -17,20 +17,22 @@ const LONG_PAUSE = HOLD_SECONDS * 1000;
 
 let etag = null;
 let confirmedAt = null;
+/** The seconds between two reads of the fleet by the service. */
+let readInterval = 0;
 let failure = null;
 /** Whether the page has followed the service without a gap since its last answer. */
 let isFollowing = false;
 
 /**
  * How current the page is. `state` is `live`, `connecting`, `paused`, `incomplete` if a document fails, or `away` if the
- * fleet does. The last two have an `error`.
+ * fleet does. The last two have an `error`. A live page can be `maxAge` seconds behind.
  */
 export function freshness() {
   if (document.hidden) return { state: "paused" };
   if (failure) return { state: "away", error: failure, confirmedAt };
   if (!isFollowing || documents.areCatchingUp()) return { state: "connecting" };
   const error = documents.failure();
-  return error ? { state: "incomplete", error } : { state: "live" };
+  return error ? { state: "incomplete", error } : { state: "live", maxAge: readInterval };
 }
 
 /**
@@ -90,6 +92,7 @@ async function poll(listener, signal) {
     const hadGap = !isFollowing;
     etag = answer.etag ?? etag;
     confirmedAt = Date.now();
+    readInterval = answer.readInterval;
     failure = null;
     isFollowing = true;
     if (hasChanged || hadGap) documents.refresh();

@@ -119,7 +119,9 @@ async fn a_request_waits_for_a_change_of_the_fleet() {
         let request = Request::get("/api/v1/fleet?wait=10").header(header::IF_NONE_MATCH, &tag);
         request.body(Body::empty()).unwrap()
     };
-    assert_eq!(bed.send(wait()).await.status(), StatusCode::NOT_MODIFIED);
+    let unchanged = bed.send(wait()).await;
+    assert_eq!(unchanged.status(), StatusCode::NOT_MODIFIED);
+    assert_eq!(unchanged.headers()["portolan-read-interval"], "1");
 
     bed.publish("edge", clusters(["a"]));
     let mut client = connect(&bed.xds, "n", "edge").await;
