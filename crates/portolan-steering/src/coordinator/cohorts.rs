@@ -9,6 +9,7 @@ use super::intake::{Intake, Joining, oldest_age};
 use super::running::{Running, Waiting};
 use super::visit::{Visited, first_labelled_step};
 use crate::configuration::ConfigId;
+use crate::driver::TICK;
 use crate::fleet::{CohortReport, Fleet, FleetState};
 use crate::group::GroupSummary;
 use crate::rollout::Judge;
@@ -36,8 +37,14 @@ struct Sorted<'a> {
 }
 
 impl Cohorts {
-    pub(super) fn is_gathering(&self) -> bool {
-        self.intake.is_gathering()
+    /// The time until the next pass. `None` if no group of this replica waits for a verdict.
+    pub(super) fn tick(&self, now: Duration) -> Option<Duration> {
+        let of_judges = self
+            .running
+            .values()
+            .filter_map(|running| running.tick(now));
+        let of_intake = self.intake.is_gathering().then_some(TICK);
+        of_judges.chain(of_intake).min()
     }
 
     pub(super) fn judge_of(&self, cohort: ConfigId) -> Option<&Judge> {

@@ -14,6 +14,7 @@ use tokio::task::{JoinSet, yield_now};
 
 use super::visit::{BATCH, Visited};
 use crate::configuration::ConfigId;
+use crate::driver::tick_until;
 use crate::fleet::{Cohort, CohortReport, Fleet, FleetChange};
 use crate::rollout::plan::RolloutPlan;
 use crate::rollout::{Common, Judge, Report, RolloutChange, Tally};
@@ -35,6 +36,8 @@ pub(super) struct Running {
     /// The call of the health check, if one runs. Dropping the set cancels it.
     check: JoinSet<Result<(), String>>,
     common: Common,
+    /// See [`Judge::next_deadline`].
+    deadline: Option<Duration>,
 }
 
 /// A cohort with the groups of this replica that wait for it, in one pass.
@@ -59,6 +62,12 @@ impl Running {
 
     pub(super) fn judge(&self) -> Option<&Judge> {
         self.judge.as_ref()
+    }
+
+    /// The time until this replica must judge the cohort again. `None` if it has no groups in the cohort.
+    pub(super) fn tick(&self, now: Duration) -> Option<Duration> {
+        self.judge.as_ref()?;
+        Some(tick_until(self.deadline, now))
     }
 
     pub(super) fn judged_here(&mut self, now: Duration) {
@@ -138,6 +147,10 @@ impl Running {
             self.check = JoinSet::new();
             self.check.spawn(async move { check(canary).await });
         }
+
+        // The cohort can only list a new node while it is open, and that node does not wake the judge.
+        let may_list_nodes = settings.is_shared && waiting.is_open;
+        self.deadline = judge.next_deadline().filter(|_| !may_list_nodes);
 
         let report = own_report(waiting, &judge.own, &tally);
         reports.push(report.clone());

@@ -53,7 +53,7 @@ pub(crate) enum DecisionChange {
     },
     /// The orders up to this id were released.
     FleetRelease(u64, Target),
-    /// Takes the place of a command that was outdated before it could be stored.
+    /// Takes the place of a command that was outdated before it could be stored, or of a record that was outdated when it was created.
     Dropped {
         text: String,
         /// Set if the command was a rollback of the fleet.
@@ -74,6 +74,10 @@ impl DecisionChange {
             | Self::FleetRelease(..) => Some(proposed),
             _ => None,
         }
+    }
+
+    pub(crate) fn is_report(&self) -> bool {
+        matches!(self, Self::Rollout(_, RolloutChange::Report(..)))
     }
 
     /// The change without its author.

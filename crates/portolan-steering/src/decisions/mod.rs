@@ -39,6 +39,7 @@
 //! - **The times of the events increase.** They show which of two states is newer after a store has lost data.
 
 pub(crate) mod change;
+mod divergence;
 pub(crate) mod history;
 pub(crate) mod ledger;
 mod outdated;

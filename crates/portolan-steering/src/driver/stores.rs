@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use portolan_core::LogLimit;
 use portolan_core::internal::lock;
+use tokio::sync::watch;
 
 use crate::archive::Secrets;
 use crate::status::event::{Event, EventKind};
-use crate::store::{ArchiveStore, Records};
+use crate::store::{ArchiveStore, OtherProcess, Records};
 
 /// The time after an error of a store.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
@@ -19,6 +20,7 @@ pub(crate) const RETRY: Duration = Duration::from_secs(1);
 pub(crate) struct Stores {
     pub(crate) records: Records,
     pub(crate) disk: Option<Box<dyn ArchiveStore>>,
+    other_process: Option<watch::Receiver<OtherProcess>>,
     pub(crate) secrets: Secrets,
     /// Whether the configuration of a group has changed since its first model in this process.
     pub(crate) has_new_config: AtomicBool,
@@ -36,11 +38,20 @@ impl Stores {
     ) -> Self {
         Self {
             records,
+            other_process: disk.as_ref().map(|disk| disk.other_process()),
             disk,
             secrets,
             has_new_config: AtomicBool::new(false),
             log: Mutex::default(),
             event_logs: Default::default(),
+        }
+    }
+
+    /// Only meaningful without a shared decision store.
+    pub(crate) fn other_process(&self) -> OtherProcess {
+        match &self.other_process {
+            Some(found) => *found.borrow(),
+            None => OtherProcess::Absent,
         }
     }
 

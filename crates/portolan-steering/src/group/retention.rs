@@ -135,14 +135,15 @@ impl Retention {
     }
 }
 
-/// Whether a rollback or a shared rollout needs a configuration that no store has.
+/// Whether a rollback or a rollout needs a configuration that no store has.
 pub(crate) fn has_only_copy(state: &GroupState) -> bool {
     let view = state.fleet.view();
     let is_in_running_cohort = state
         .rollout_target()
         .and_then(|to| view.state.cohort_of(to))
         .is_some_and(|cohort| cohort.verdict.is_none());
-    let is_held = state.decisions().rollback().is_some() || is_in_running_cohort;
+    let has_own_rollout = state.has_own_decisions && state.rollout_target().is_some();
+    let is_held = state.decisions().rollback().is_some() || is_in_running_cohort || has_own_rollout;
     let lacks_record = state.archive.ledger.is_local();
     // A group that starts during a hold has no earlier configuration, so clients cannot fill the memory with parked groups.
     let has_earlier_config = state

@@ -22,7 +22,7 @@ use crate::rollout::{
     Common, Judge, Outcome, Presence, RankedNode, Report, Rollout, RolloutChange, Subscriber, Tally,
 };
 
-/// The ended streams that can wait for a judge, which takes them several times a second.
+/// The ended streams that can wait for a judge, which takes them every few seconds.
 const MAX_ENDED: usize = 16_384;
 
 /// The share of this replica in the rollout of a group. The replicas agree on the rest through [`Rollout`].
@@ -90,6 +90,9 @@ impl GroupRollout {
         let mut change = None;
         let mut health_check = None;
         if let Some(plan) = plan {
+            if !settings.is_shared && state.archive.ledger.is_local() {
+                judge.report_seats_at_once(now);
+            }
             let mut observed = tally.observed(settings.quorum);
             observed.is_isolated = state.is_isolated();
             change = judge.judge(&rollout, observed, plan, &settings, now);

@@ -125,6 +125,21 @@ impl StepState {
         now >= end.min(last.started + CHECK_INTERVAL)
     }
 
+    /// The times at which the stage ends or the next health check is due. Some of them can have passed.
+    pub(super) fn deadlines(&self) -> [Option<Duration>; 3] {
+        let check = self.check.as_ref();
+        [
+            Some(self.began + FIRST_REPORTS),
+            self.soak_end,
+            check.map(|check| check.started + CHECK_INTERVAL),
+        ]
+    }
+
+    /// Makes the roll original from now on, unless the step began without this replica.
+    pub(super) fn claim_seats(&mut self, now: Duration) {
+        self.original_from = self.original_from.map(|from| from.min(now));
+    }
+
     pub(super) fn forget_void_check(&mut self, nodes: &Attendance, now: Duration) {
         if let Some(check) = &mut self.check {
             check.note_attendance(nodes, now);

@@ -223,6 +223,17 @@ impl Turnover {
         self.lost.extend(other.lost.iter().cloned());
     }
 
+    pub(super) fn has_canary_seats(&self) -> bool {
+        self.canaries.seats > 0
+    }
+
+    /// Whether both have the same effect as the argument of [`include`](Self::include).
+    pub(super) fn has_same_seats(&self, other: &Self) -> bool {
+        self.canaries.seats == other.canaries.seats
+            && self.others.seats == other.others.seats
+            && self.lost == other.lost
+    }
+
     /// Includes the seats of replicas that have stopped. `original` is the sum of the replicas that began the step.
     pub(super) fn include(&mut self, original: Self, nodes: &Attendance) {
         self.canaries.seats = self.canaries.seats.max(original.canaries.seats);

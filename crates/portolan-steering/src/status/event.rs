@@ -47,8 +47,18 @@ pub enum EventKind {
     Quarantined,
     /// A quarantined resource changed, or an operator released it.
     QuarantineEnded,
-    /// An outdated command was dropped after an outage of the store, or a newer release made a decision that this one does not know.
+    /// An outdated command or record was dropped, or a newer release made a decision that this one does not know.
     Other,
+}
+
+impl EventKind {
+    /// Whether the event only starts or continues a rollout. Without it, a restart repeats a step.
+    pub(crate) fn is_progress(self) -> bool {
+        matches!(
+            self,
+            Self::RolloutStarted | Self::StepPassed | Self::RolloutOvertaken
+        )
+    }
 }
 
 /// An event in a record. A kind of a newer release is written back unchanged.

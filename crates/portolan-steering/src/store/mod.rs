@@ -13,7 +13,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::archive_store::{ArchiveStore, Cause, Receipt, Removal, Save};
+pub(crate) use self::archive_store::{ArchiveStore, Cause, OtherProcess, Receipt, Removal, Save};
 pub use self::decision_store::{DecisionStore, StoreError, StoreFuture};
 #[cfg(feature = "disk")]
 pub use self::disk::DiskStore;

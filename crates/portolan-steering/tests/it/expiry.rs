@@ -10,7 +10,7 @@ use tokio::time::{advance, sleep};
 use crate::bed::{GROUP, Replica, fleet, model, run, with};
 
 /// Advances the time by minutes. A `sleep` would run the tasks that wake each second 86,400 times for a day.
-async fn pass_hours(hours: u32) {
+pub(crate) async fn pass_hours(hours: u32) {
     for _ in 0..hours * 60 {
         advance(Duration::from_secs(60)).await;
         // Unlike `advance`, a `sleep` waits for the blocking tasks, which a busy machine runs late.

@@ -40,5 +40,7 @@ mod standby;
 mod stores;
 mod subscriptions;
 mod trust;
+mod two_processes;
 mod virtual_hosts;
 mod waking;
+mod without_record;

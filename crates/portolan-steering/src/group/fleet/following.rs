@@ -222,7 +222,7 @@ impl Follower {
 
         // The cohort has passed. That does not count for a configuration that returns later, which needs a new cohort. But the replica
         // may have been late or stopped, and its nodes may have the change from another one. A record would show that.
-        let has_missed_cohort = state.archive.ledger.is_local()
+        let has_missed_cohort = state.has_only_derived_decisions()
             && !self.is_repeated_model
             && !state.archive.timeline.iter().any(|past| past.config == to);
         if has_missed_cohort || self.joined == Some(in_cohort) {

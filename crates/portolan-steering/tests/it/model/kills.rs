@@ -53,18 +53,7 @@ impl Bed {
 
     /// The length of the write-ahead log after each transaction so far.
     fn writes(&self) -> Vec<usize> {
-        const HEADER: usize = 32;
-        const FRAME: usize = 24 + 4096;
-        let log = fs::read(self.directory.path().join("first-wal")).unwrap();
-        let mut ends = Vec::new();
-        let (frames, _) = log[HEADER..].as_chunks::<FRAME>();
-        for (number, frame) in frames.iter().enumerate() {
-            // Only the last frame of a transaction has the size of the database.
-            if frame[4..8] != [0; 4] {
-                ends.push(HEADER + (number + 1) * FRAME);
-            }
-        }
-        ends
+        transaction_ends(&fs::read(self.directory.path().join("first-wal")).unwrap())
     }
 
     /// Starts the first replica again, with its file as it was when the write-ahead log had this length.
@@ -96,6 +85,22 @@ impl Bed {
         }
         with_rollout
     }
+}
+
+/// The length of a write-ahead log after each of its transactions.
+pub(super) fn transaction_ends(log: &[u8]) -> Vec<usize> {
+    const HEADER: usize = 32;
+    const FRAME: usize = 24 + 4096;
+    let mut ends = Vec::new();
+    let (frames, _) = log[HEADER..].as_chunks::<FRAME>();
+    assert!(frames.len() < 1000, "a checkpoint can restart the log");
+    for (number, frame) in frames.iter().enumerate() {
+        // Only the last frame of a transaction has the size of the database.
+        if frame[4..8] != [0; 4] {
+            ends.push(HEADER + (number + 1) * FRAME);
+        }
+    }
+    ends
 }
 
 /// Runs a change for some time, and kills the replica after one of the writes since the models. `None` if there are not so many.

@@ -5,6 +5,7 @@ mod copies;
 mod deploys;
 mod groups;
 mod judge;
+mod killed_commands;
 mod kills;
 mod replacements;
 mod restarts;
