@@ -253,6 +253,12 @@ async fn a_locked_file_stops_no_publication_of_any_group() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_stops_no_rollout_and_gets_the_decisions_later() {
+    for needs_record in [false, true] {
+        roll_out_on_a_full_disk(needs_record).await;
+    }
+}
+
+async fn roll_out_on_a_full_disk(needs_record: bool) {
     let directory = tempdir().unwrap();
     let disk = open(directory.path().join("db"))
         .with_max_size(60_000)
@@ -269,10 +275,14 @@ async fn a_full_disk_stops_no_rollout_and_gets_the_decisions_later() {
     for number in 0..20 {
         let large = fixture::static_cluster("large").source("x".repeat(70_000));
         replica.publish(&with(&model(&number.to_string()), [large]));
+        if needs_record && number == 0 {
+            let command = replica.0.steering().complete_rollout(GROUP).await;
+            assert!(command.is_err());
+        }
         run(&mut fleet, 4).await;
         assert_eq!(routes(&fleet), number.to_string().repeat(4));
     }
-    assert_eq!(replica.status().errors.len(), 2);
+    assert_eq!(replica.status().errors.len(), 1 + usize::from(needs_record));
     disk.with_max_size(1 << 30).unwrap();
     run(&mut fleet, 3).await;
     assert_eq!(replica.holds(), []);

@@ -95,7 +95,7 @@ async fn a_canary_that_is_lost_during_a_crash_of_the_server_stops_the_rollout() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollout_outlasts_the_absence_of_all_nodes() {
+async fn the_decisions_outlast_the_absence_of_all_nodes() {
     // The change arrives before the partition, or with the first node after it.
     for during_rollout in [true, false] {
         let (replica, mut fleet) = fleet(in_steps().keeping_histories(), 6).await;
@@ -109,10 +109,15 @@ async fn a_rollout_outlasts_the_absence_of_all_nodes() {
         replica.0.clear(&GROUP.to_owned());
         run(&mut fleet, 5).await;
 
-        let mut new = replica.envoys(9..10);
         replica.publish(&model("c"));
-        run(&mut new, 1).await;
-        assert_eq!(routes(&new), "b", "{during_rollout}");
+        move_to(&replica, &mut fleet);
+        run(&mut fleet, 2).await;
+        assert_eq!(routes(&fleet), "cccbbb", "{during_rollout}");
+        assert_eq!(
+            replica.events(),
+            [RolloutStarted, StepPassed, RolloutCompleted, RolloutStarted],
+            "{during_rollout}"
+        );
     }
 }
 

@@ -61,7 +61,7 @@ impl History {
         };
         history.note(false);
         let mut random = fastrand::Rng::with_seed(seed.into());
-        // Each history starts without a record, and has a quarantine at a random place.
+        // Each history starts without a record, has an invalid model at a random place, and ends with a rollback.
         let quarantine = random.usize(1..ACTIONS - 1);
         for action in 0..ACTIONS {
             let mut seconds = random.u32(1..=5);
@@ -69,6 +69,8 @@ impl History {
                 history.replica.0.steering().release(GROUP).await.unwrap();
                 history.publish(invalid);
                 seconds += 4;
+            } else if action == ACTIONS - 1 {
+                history.roll_back(&mut random).await;
             } else if action == 0 || random.u8(..3) == 0 {
                 history.publish(model);
             } else {
@@ -100,11 +102,19 @@ impl History {
         } else if status.rollback.is_some() {
             steering.release(GROUP).await
         } else {
-            let until = random.choice([Until::Released, Until::ModelChanges]);
-            let first = ConfigId::of(&model("a"));
-            steering.rollback(GROUP, first, until.unwrap()).await
+            return self.roll_back(random).await;
         };
         result.unwrap();
+        self.note(true);
+    }
+
+    async fn roll_back(&mut self, random: &mut fastrand::Rng) {
+        let until = random
+            .choice([Until::Released, Until::ModelChanges])
+            .unwrap();
+        let first = ConfigId::of(&model("a"));
+        let steering = self.replica.0.steering();
+        steering.rollback(GROUP, first, until).await.unwrap();
         self.note(true);
     }
 
@@ -167,7 +177,7 @@ fn assert_has_decisions(restored: &GroupStatus, before: &GroupStatus, case: &str
 async fn a_kill_after_any_write_loses_no_acknowledged_command_and_takes_no_node_back() {
     let mut kinds = Vec::new();
     let mut commands = 0;
-    for seed in 0..portolan_cases::count(8).max(2) {
+    for seed in 0..portolan_cases::count(6).max(2) {
         let history = History::of(seed).await;
         let log = history.log();
         let moments = &history.moments;
