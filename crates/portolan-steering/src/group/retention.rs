@@ -88,7 +88,7 @@ impl Retention {
 
     /// Parks the group if it has anything worth keeping, and returns whether it has.
     pub(crate) fn try_park(&mut self, state: &GroupState, reason: ParkedBecause) -> bool {
-        if !has_only_copy(state) && !self.keeps_history(state) {
+        if !has_only_copy(state) && !has_only_base(state) && !self.keeps_history(state) {
             return false;
         }
         let since = match self.parked {
@@ -131,8 +131,16 @@ impl Retention {
         let is_newly_parked = self
             .parked
             .is_some_and(|parked| now < parked.since + RETENTION);
-        self.is_registered || (is_newly_parked && has_only_copy(state)) || self.keeps_history(state)
+        let is_needed = has_only_copy(state) || has_only_base(state);
+        self.is_registered || (is_newly_parked && is_needed) || self.keeps_history(state)
     }
+}
+
+/// Whether the archive has the base of the next rollout in the place of a record.
+pub(crate) fn has_only_base(state: &GroupState) -> bool {
+    let base = state.decisions().base();
+    let has_base = base.is_some_and(|base| base != ConfigId::UNKNOWN);
+    has_base && state.has_own_decisions && state.archive.ledger.is_local()
 }
 
 /// Whether a rollback or a rollout needs a configuration that no store has.

@@ -1,8 +1,10 @@
 //! Two processes on one file, as during a deployment. Each has its own connection, and so its own rows in the table of users.
 
 use portolan_steering::{ConfigId, Until};
+use rusqlite::Connection;
+use tempfile::TempDir;
 
-use crate::bed::{Envoy, GROUP, model, routes, run};
+use crate::bed::{Envoy, GROUP, Replica, model, routes, run};
 use crate::standby::move_to;
 use crate::without_record::{deployed, has_record, start};
 
@@ -17,6 +19,28 @@ async fn run_forward(fleet: &mut [Envoy], seconds: u32) {
         let mut pairs = before.chars().zip(after.chars());
         assert!(pairs.all(|(old, new)| old <= new), "{before} to {after}");
     }
+}
+
+/// Starts a process that has no row in the table of users before its first write, like one of release 0.1.12.
+async fn start_unnoticed(directory: &TempDir) -> Replica {
+    let replica = start(directory);
+    let connection = Connection::open(directory.path().join("db")).unwrap();
+    let unlist = "DELETE FROM users WHERE typeof(name) = 'blob'";
+    connection.execute_batch(unlist).unwrap();
+    run(&mut [], 1).await;
+    replica
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_that_has_written_nothing_gets_the_decisions() {
+    let (directory, old, mut fleet) = deployed().await;
+    let standby = start(&directory);
+    run(&mut fleet, 1).await;
+    old.publish(&model("b"));
+    run(&mut fleet, 15).await;
+    assert_eq!(routes(&fleet), "bbbbbb");
+    assert!(has_record(&directory));
+    assert_eq!(standby.events(), old.events());
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,7 +85,7 @@ async fn a_process_that_starts_during_a_rollout_follows_it() {
 async fn the_outdated_record_of_a_late_process_takes_no_node_back() {
     for (late_model, expected) in [("b", "bbbbbb"), ("c", "cccccc")] {
         let (directory, old, mut fleet) = deployed().await;
-        let late = start(&directory);
+        let late = start_unnoticed(&directory).await;
         old.publish(&model("b"));
         run(&mut fleet, 15).await;
         assert!(!has_record(&directory));
@@ -78,7 +102,7 @@ async fn the_outdated_record_of_a_late_process_takes_no_node_back() {
 #[tokio::test(start_paused = true)]
 async fn a_command_to_a_late_process_prevails_over_newer_local_decisions() {
     let (directory, old, mut fleet) = deployed().await;
-    let late = start(&directory);
+    let late = start_unnoticed(&directory).await;
     old.publish(&model("b"));
     run(&mut fleet, 15).await;
     let first = ConfigId::of(&model("a"));

@@ -97,8 +97,12 @@ async fn a_canary_that_is_lost_during_a_crash_of_the_server_stops_the_rollout() 
 #[tokio::test(start_paused = true)]
 async fn the_decisions_outlast_the_absence_of_all_nodes() {
     // The change arrives before the partition, or with the first node after it.
-    for during_rollout in [true, false] {
-        let (replica, mut fleet) = fleet(in_steps().keeping_histories(), 6).await;
+    for (during_rollout, steering) in [
+        (true, in_steps().keeping_histories()),
+        (false, in_steps().keeping_histories()),
+        (false, in_steps()),
+    ] {
+        let (replica, mut fleet) = fleet(steering, 6).await;
         replica.publish(&model("b"));
         run(&mut fleet, 15).await;
         if during_rollout {

@@ -1,4 +1,4 @@
-//! Notices another process on the file. Each process lists the groups that it writes in the table `users`, and renews its rows.
+//! Notices another process on the file. Each process lists itself and the groups that it writes in the table `users`, and renews its rows.
 
 use rusqlite::{Connection, OptionalExtension};
 use tokio::sync::watch;
