@@ -224,7 +224,8 @@ async fn a_restart_continues_the_log_until_it_has_no_room() {
         }
         publish(&replica, "g", &sidecar(revision, revision));
         // Another process must not delete the group.
-        assert_eq!(number(&directory, "SELECT count(*) FROM users"), 1);
+        let users = "SELECT count(*) FROM users WHERE name = 'g'";
+        assert_eq!(number(&directory, users), 1);
         stop(replica).await;
         lengths.push(number(&directory, "SELECT count(*) FROM logs"));
     }
