@@ -6,7 +6,7 @@ use portolan_core::{Generation, Node, RejectedResource, TypeUrl, Version};
 use portolan_engine::{ErrorDetail, Event, Nonce, Reason, Request, Scope};
 use tokio::time::Instant;
 
-use crate::log::Limited;
+use crate::limited_line::Limited;
 use crate::panics::Panics;
 use crate::wire::Inbound;
 use crate::{CloseReason, StreamInfo, TurnInfo};

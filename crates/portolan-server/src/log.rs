@@ -1,29 +1,19 @@
 //! Log lines that every client can cause, and their limits.
 
-use std::hash::Hash;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use portolan_core::internal::{GRPC_SERVER_PREFIX, lock};
+use portolan_core::internal::GRPC_SERVER_PREFIX;
 use portolan_core::well_known::{LISTENER, RUNTIME};
-use portolan_core::{LogLimit, Name, Peer, TypeUrl};
+use portolan_core::{Name, Peer, TypeUrl};
 use portolan_engine::{Event, RemovalDelayEnd};
-use tokio::time::Instant;
 use tracing::field::{self, DisplayValue};
 
 use crate::grpc_status::Rejection;
+use crate::limited_line::Limited;
 use crate::panics::Panics;
 use crate::text::{Few, MAX_LOGGED, cut};
 use crate::{CloseReason, StreamInfo};
-
-/// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as
-/// often as they want.
-#[derive(Debug)]
-pub(crate) struct Limited {
-    start: Instant,
-    limit: Mutex<LogLimit>,
-}
 
 /// The limited lines of a server.
 #[derive(Debug, Default)]
@@ -297,26 +287,5 @@ impl ClientLog {
             (service, rejection),
             |suppressed| tracing::warn!(peer, service, %rejection, suppressed, "stream not opened"),
         );
-    }
-}
-
-impl Limited {
-    pub(crate) fn write(&self, cause: impl Hash, line: impl FnOnce(u64)) {
-        let now = self.start.elapsed();
-        let mut limit = lock(&self.limit);
-        let suppressed = limit.next_line_for(cause, now);
-        drop(limit);
-        if let Some(suppressed) = suppressed {
-            line(suppressed);
-        }
-    }
-}
-
-impl Default for Limited {
-    fn default() -> Self {
-        Self {
-            start: Instant::now(),
-            limit: Mutex::default(),
-        }
     }
 }

@@ -9,7 +9,7 @@ use portolan_core::Node;
 use portolan_core::internal::catch_panic;
 use portolan_engine::SessionConfig;
 
-use crate::log::Limited;
+use crate::limited_line::Limited;
 use crate::text::{MAX_LOGGED, cut};
 
 tokio::task_local! {

@@ -14,9 +14,10 @@
 //! | | the threads that decode and process large requests | [`large_work`], [`medium_work`] |
 //! | | its size, its names and its node | `wire/request.rs`, `wire/node.rs` |
 //! | | the user's check of the node | [`admission`] |
+//! | | the user's later revocation | [`open_streams`] |
 //! | | the streams that start at the same time | [`start_queue`] |
 //! | subscribes | the names and types of a stream | [`Limits`](crate::Limits) of the engine |
-//! | reads responses | the time without progress | [`stalled_streams`] |
+//! | reads responses | the time without progress | `meter.rs` |
 //! | causes errors | the lines of the log | `log.rs` |
 //!
 //! The limits that clients share are fair to addresses, so a client that exhausts one mostly harms itself. [`eviction`] chooses
@@ -29,11 +30,12 @@ pub(crate) mod frame_bursts;
 pub(crate) mod handshakes;
 pub(crate) mod large_work;
 mod medium_work;
+pub(crate) mod open_streams;
 mod peer_semaphore;
 pub(crate) mod refusals;
 pub(crate) mod refused_secrets;
 pub(crate) mod request_memory;
 pub(crate) mod silent_streams;
-pub(crate) mod stalled_streams;
+pub(crate) mod spare_buffers;
 pub(crate) mod start_queue;
 pub(crate) mod stream_count;

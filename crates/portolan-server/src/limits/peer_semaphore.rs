@@ -7,10 +7,10 @@ use tokio::sync::oneshot;
 
 /// A semaphore that serves addresses and their connections round-robin.
 #[derive(Debug)]
-pub(crate) struct PeerSemaphore(Mutex<State>);
+pub(crate) struct PeerSemaphore(Mutex<SemaphoreState>);
 
 #[derive(Debug)]
-struct State {
+struct SemaphoreState {
     /// Zero while any task waits.
     free: usize,
     /// The permits beyond the usual number. This many returned permits pass to no task, so `free` is zero until then.
@@ -30,7 +30,7 @@ pub(crate) struct Permit<'a> {
 impl PeerSemaphore {
     pub(crate) fn new(free: usize) -> Self {
         let waiting = PeerQueue::default();
-        Self(Mutex::new(State {
+        Self(Mutex::new(SemaphoreState {
             free,
             overdrawn: 0,
             waiting,
@@ -80,7 +80,7 @@ impl PeerSemaphore {
         Some((state.waiting.push(peer, sender), granted))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SemaphoreState> {
         lock(&self.0)
     }
 }

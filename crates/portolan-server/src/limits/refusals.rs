@@ -8,6 +8,7 @@ use portolan_core::LogLimit;
 use portolan_core::internal::lock;
 use tokio::time::Instant;
 
+use crate::observe::Refusal;
 #[cfg(feature = "metrics")]
 use crate::observe::RefusalCounter;
 
@@ -30,12 +31,6 @@ pub struct RefusedConnections {
     pub since: SystemTime,
     /// The cause of the last one.
     pub reason: String,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Refusal<'a> {
-    TooManyConnections { max: usize },
-    AcceptFailed(&'a std::io::Error),
 }
 
 impl Refusals {

@@ -18,7 +18,7 @@ const MAX_NODES: usize = 1024;
 
 /// The nodes that a server currently refuses their secrets. Clones share the record, and do not keep the server alive.
 #[derive(Clone, Debug, Default)]
-pub struct RefusedSecrets(Arc<Mutex<BTreeMap<Key, Record>>>);
+pub struct RefusedSecrets(Arc<Mutex<BTreeMap<RefusedNode, SecretRefusal>>>);
 
 /// The refused nodes of one group.
 #[derive(Clone, Debug)]
@@ -37,13 +37,13 @@ pub struct RefusedGroup {
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct RefusedNode {
     group: Option<String>,
     node: String,
 }
 
 #[derive(Debug)]
-struct Record {
+struct SecretRefusal {
     reason: String,
     since: SystemTime,
     first: Instant,
@@ -78,16 +78,16 @@ impl RefusedSecrets {
     }
 
     pub(crate) fn record(&self, stream: &StreamInfo, reason: &str) {
-        let key = Key::of(stream);
+        let key = RefusedNode::of(stream);
         let now = Instant::now();
-        let mut record = Record {
+        let mut record = SecretRefusal {
             reason: reason.to_owned(),
             since: SystemTime::now(),
             first: now,
             last: now,
         };
         let mut records = lock(&self.0);
-        if let Some(previous) = records.remove(&key).filter(Record::is_recent) {
+        if let Some(previous) = records.remove(&key).filter(SecretRefusal::is_recent) {
             record.since = previous.since;
             record.first = previous.first;
         }
@@ -104,12 +104,12 @@ impl RefusedSecrets {
         let mut records = lock(&self.0);
         // Each stream of a healthy fleet calls this, and needs no key then.
         if !records.is_empty() {
-            records.remove(&Key::of(stream));
+            records.remove(&RefusedNode::of(stream));
         }
     }
 }
 
-impl Key {
+impl RefusedNode {
     fn of(stream: &StreamInfo) -> Self {
         let node = stream.node().map_or("", |node| node.id());
         Self {
@@ -121,7 +121,7 @@ impl Key {
     }
 }
 
-impl Record {
+impl SecretRefusal {
     fn is_recent(&self) -> bool {
         self.last.elapsed() < MAX_SILENCE
     }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::RequestError;
 use crate::limits::large_work::Stage;
-use crate::wire::SpareBuffers;
+use crate::limits::spare_buffers::SpareBuffers;
 
 /// How long a request may take to arrive after its memory was reserved.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -200,11 +200,11 @@ impl Drop for Waiting<'_> {
 pub(crate) struct Arriving {
     budget: Arc<RequestMemory>,
     stage: Stage,
-    memory: Memory,
+    memory: ReservationState,
     since: Instant,
 }
 
-enum Memory {
+enum ReservationState {
     /// The length is not known yet.
     Unknown,
     Waiting(Pin<Box<dyn Future<Output = Result<Reservation, RequestError>> + Send>>),
@@ -216,7 +216,7 @@ impl Arriving {
         Self {
             budget: Arc::clone(budget),
             stage,
-            memory: Memory::Unknown,
+            memory: ReservationState::Unknown,
             since: Instant::now(),
         }
     }
@@ -228,22 +228,22 @@ impl Arriving {
         peer: Option<SocketAddr>,
         len: usize,
     ) -> Result<bool, RequestError> {
-        if let Memory::Unknown = self.memory {
+        if let ReservationState::Unknown = self.memory {
             let reservation = Arc::clone(&self.budget).reserve(self.stage, peer, len);
-            self.memory = Memory::Waiting(Box::pin(reservation));
+            self.memory = ReservationState::Waiting(Box::pin(reservation));
         }
-        let Memory::Waiting(reservation) = &mut self.memory else {
+        let ReservationState::Waiting(reservation) = &mut self.memory else {
             return Ok(false);
         };
         let reservation = reservation.as_mut().await?;
-        self.memory = Memory::Reserved(reservation);
+        self.memory = ReservationState::Reserved(reservation);
         self.since = Instant::now();
         Ok(true)
     }
 
     pub(crate) fn into_reservation(self) -> Option<Reservation> {
         match self.memory {
-            Memory::Reserved(reservation) => Some(reservation),
+            ReservationState::Reserved(reservation) => Some(reservation),
             _ => None,
         }
     }
@@ -257,8 +257,7 @@ impl Arriving {
     pub(crate) fn check(&self, received: usize) -> Result<(), RequestError> {
         let elapsed = self.since.elapsed();
         let expected = elapsed.saturating_sub(GRACE).as_secs_f64() * MIN_RATE;
-        let is_shared =
-            matches!(&self.memory, Memory::Reserved(memory) if !memory.permits.is_empty());
+        let is_shared = matches!(&self.memory, ReservationState::Reserved(memory) if !memory.permits.is_empty());
         let others_wait = is_shared && self.budget.waiting.load(Ordering::Relaxed) > 0;
         if elapsed >= TIMEOUT || others_wait && (received as f64) < expected {
             Err(RequestError::TooSlow { after: elapsed })
@@ -268,7 +267,7 @@ impl Arriving {
     }
 }
 
-impl fmt::Debug for Memory {
+impl fmt::Debug for ReservationState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unknown => "Unknown",

@@ -10,7 +10,7 @@ use portolan_core::internal::lock;
 use tokio::time::Instant;
 
 use super::eviction::EvictionOrder;
-use crate::stream::Signal;
+use crate::signal::Signal;
 use crate::{CloseReason, StreamInfo};
 
 /// How many streams may wait for their first request. They are not admitted yet, and each needs some kilobytes.

@@ -42,17 +42,17 @@ pub(crate) struct StartLimits {
 #[derive(Debug)]
 pub(crate) struct StartQueue {
     limits: StartLimits,
-    state: Mutex<State>,
+    state: Mutex<StartQueueState>,
     #[cfg(feature = "metrics")]
     gauges: crate::observe::StartGauges,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct StartQueueState {
     /// First the clients without resources, since they serve no requests until they start. Then those with resources.
-    waiting: [PeerQueue<(Key, oneshot::Sender<()>)>; 2],
+    waiting: [PeerQueue<(StreamKey, oneshot::Sender<()>)>; 2],
     /// The length of the first response of each starting stream.
-    starting: BTreeMap<Key, usize>,
+    starting: BTreeMap<StreamKey, usize>,
     bytes: usize,
     last_len: usize,
     /// The time of the next start at an even rate.
@@ -61,13 +61,13 @@ struct State {
 }
 
 /// The address of a client, if known, and the number of its stream.
-type Key = (Option<IpAddr>, u64);
+type StreamKey = (Option<IpAddr>, u64);
 
 /// A stream that waits or starts, until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Start {
     queue: Arc<StartQueue>,
-    key: Key,
+    key: StreamKey,
     class: usize,
     place: QueuePlace,
     /// The time at which the stream no longer counts as starting.
@@ -111,7 +111,7 @@ impl StartQueue {
     }
 
     /// Changes the state, and starts as many streams as the limits allow.
-    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut State) -> T) -> T {
+    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut StartQueueState) -> T) -> T {
         let mut state = lock(&self.state);
         #[cfg(feature = "metrics")]
         let before = state.status();
@@ -137,7 +137,7 @@ impl StartQueue {
     }
 }
 
-impl State {
+impl StartQueueState {
     /// Returns the time until the next start if the rate prevents it.
     fn start_streams(&mut self, limits: StartLimits) -> Option<Duration> {
         while self.status().waiting > 0

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::transport::ConnectionUse;
+use crate::closer::ConnectionUse;
 
 /// The number of open streams of a server.
 #[derive(Debug, Default)]

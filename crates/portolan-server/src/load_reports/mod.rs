@@ -57,9 +57,9 @@ const MAX_AGE: u32 = 3;
 /// Envoy reports its load if its bootstrap has a `cluster_manager.load_stats_config`, a gRPC client if a cluster has an
 /// `lrs_server`.
 #[derive(Clone)]
-pub struct LoadReports(Arc<Shared>);
+pub struct LoadReports(Arc<LoadState>);
 
-struct Shared {
+struct LoadState {
     server: Arc<shared::Shared>,
     interval: Duration,
     /// The number of streams that were opened.
@@ -93,7 +93,7 @@ impl LoadReport {
 
 impl LoadReports {
     pub(crate) fn new(server: Arc<shared::Shared>, interval: Duration) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(LoadState {
             server,
             interval,
             streams: AtomicU64::new(0),
@@ -137,7 +137,7 @@ impl LoadReports {
     /// Notes that the health check of rollouts reads these reports, so that the status can name the clusters that they lack.
     #[doc(hidden)]
     pub fn judge_rollouts(&self) {
-        self.0.server.observatory.status().note_error_rate_check();
+        self.0.server.telemetry.status().note_error_rate_check();
     }
 
     /// The value of `XdsServer::set_load_exchange`, if it has this type.
@@ -163,7 +163,7 @@ impl LoadReports {
     }
 }
 
-impl Shared {
+impl LoadState {
     fn latest(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<LoadReport>>> {
         lock(&self.latest)
     }

@@ -13,14 +13,14 @@ use tonic::server::NamedService;
 use tonic::{Code, Status};
 use tracing::{Instrument, Span};
 
-use super::{LoadReport, LoadService, Shared};
+use super::{LoadReport, LoadService, LoadState};
 use crate::grpc_status::Rejection;
 use crate::limits::admission::decide;
 use crate::limits::stream_count::Place;
 use crate::log::node_and_peer;
 use crate::peer::connection_of;
 use crate::service::accept;
-use crate::stream::Signal;
+use crate::signal::Signal;
 use crate::wire::{Bounds, Requests, load_report, parse_node};
 use crate::{AdmissionRequest, CloseReason, Method, RequestInfo, StreamInfo};
 
@@ -30,7 +30,7 @@ const MAX_REPORT: usize = 1 << 20;
 /// A stream of a client. It ends when the server shuts down.
 pub(super) struct LoadStream {
     number: u64,
-    shared: Arc<Shared>,
+    shared: Arc<LoadState>,
     info: StreamInfo,
     signal: Arc<Signal>,
     head: Parts,
@@ -42,7 +42,7 @@ pub(super) struct LoadStream {
 
 impl LoadStream {
     pub(super) fn open(
-        shared: Arc<Shared>,
+        shared: Arc<LoadState>,
         request: http::Request<Body>,
     ) -> Result<Self, Rejection> {
         let server = &shared.server;

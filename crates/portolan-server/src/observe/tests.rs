@@ -8,9 +8,10 @@ use portolan_engine::{
     Event, Request, Response, Scope, Session, SessionConfig, SotwRequest, Variant,
 };
 
-use super::{Observatory, StreamRecord, TurnInfo, TurnOutcome};
+use super::{StreamRecord, Telemetry};
 use crate::callbacks::ResponseInfo;
 use crate::{Method, RequestInfo, StreamInfo};
+use crate::{TurnInfo, TurnOutcome};
 
 /// The events of a publication on a stream that has the previous one.
 struct Push {
@@ -100,10 +101,10 @@ fn record(record: &StreamRecord, stream: &StreamInfo, push: &Push) {
 
 #[test]
 fn recording_a_publication_allocates_nothing() {
-    let observatory = Observatory::new(&SessionConfig::default());
+    let telemetry = Telemetry::new(&SessionConfig::default());
     let mut stream = StreamInfo::new("a.Service", Method::Stream, Peer::unknown(), Arc::default());
     stream.set_node(Arc::new(Node::new("n")));
-    let streams = observatory.record(&stream, std::task::Waker::noop().clone());
+    let streams = telemetry.record(&stream, std::task::Waker::noop().clone());
     streams.notify(|callbacks| callbacks.stream_opened(&stream));
     streams.notify(|callbacks| callbacks.stream_admitted(&stream));
     let pushes = pushes(9);
@@ -121,7 +122,7 @@ fn recording_a_publication_allocates_nothing() {
             .for_each(|push| record(&streams, &stream, push));
     });
     assert_eq!(allocated.count_total, 0);
-    let node = observatory.status().node("n").unwrap();
+    let node = telemetry.status().node("n").unwrap();
     assert!(node.is_settled());
     let sent = node.streams()[0].types()[0].sent().unwrap().generation();
     assert_eq!(sent, pushes[8].turn.generation());

@@ -24,8 +24,8 @@ use http::HeaderMap;
 use http_body::{Body, Frame};
 use portolan_core::internal::lock;
 
-use super::signal::{Flag, Signal};
-use crate::limits::stalled_streams::Meter;
+use crate::meter::Meter;
+use crate::signal::{Flag, Signal};
 use crate::transport::Lender;
 use crate::wire::Framed;
 
@@ -35,19 +35,19 @@ pub(super) fn response(
     signal: &Arc<Signal>,
     meter: &Arc<Meter>,
     lender: Option<Lender>,
-) -> (Outlet, ResponseBody) {
-    let shared = Arc::new(Shared {
+) -> (ResponseSender, ResponseBody) {
+    let shared = Arc::new(BodyState {
         queue: Mutex::default(),
         signal: Arc::clone(signal),
         meter: Arc::clone(meter),
         lender,
     });
-    let outlet = Outlet(Arc::clone(&shared));
-    (outlet, ResponseBody(shared))
+    let sender = ResponseSender(Arc::clone(&shared));
+    (sender, ResponseBody(shared))
 }
 
 #[derive(Debug)]
-struct Shared {
+struct BodyState {
     queue: Mutex<Queue>,
     signal: Arc<Signal>,
     meter: Arc<Meter>,
@@ -75,7 +75,7 @@ enum End {
 #[error("the client stopped reading")]
 pub(super) struct Abandoned;
 
-impl Shared {
+impl BodyState {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }
@@ -83,9 +83,9 @@ impl Shared {
 
 /// The end for the task of the stream.
 #[derive(Debug)]
-pub(super) struct Outlet(Arc<Shared>);
+pub(super) struct ResponseSender(Arc<BodyState>);
 
-impl Outlet {
+impl ResponseSender {
     /// Whether the transport has taken all frames and requests more.
     pub(super) fn is_writable(&self) -> bool {
         self.0.signal.is_up(Flag::Writable)
@@ -141,7 +141,7 @@ impl Outlet {
 
 /// The end for the transport.
 #[derive(Debug)]
-pub(super) struct ResponseBody(Arc<Shared>);
+pub(super) struct ResponseBody(Arc<BodyState>);
 
 impl Body for ResponseBody {
     type Data = Bytes;
@@ -194,18 +194,18 @@ mod tests {
     struct Fixture {
         signal: Arc<Signal>,
         meter: Arc<Meter>,
-        outlet: Outlet,
+        sender: ResponseSender,
         body: Option<ResponseBody>,
     }
 
     impl Fixture {
         fn new() -> Self {
             let (signal, meter) = (Arc::default(), Arc::default());
-            let (outlet, body) = response(&signal, &meter, None);
+            let (sender, body) = response(&signal, &meter, None);
             Self {
                 signal,
                 meter,
-                outlet,
+                sender,
                 body: Some(body),
             }
         }
@@ -225,7 +225,7 @@ mod tests {
         }
 
         fn send(&self, frames: &[Bytes]) {
-            self.outlet.send(Framed {
+            self.sender.send(Framed {
                 frames: frames.to_vec(),
                 len: frames.iter().map(Bytes::len).sum(),
             });
@@ -235,16 +235,16 @@ mod tests {
     #[test]
     fn the_transport_requests_a_response_only_if_nothing_is_queued() {
         let mut f = Fixture::new();
-        assert!(!f.outlet.is_writable());
+        assert!(!f.sender.is_writable());
         assert!(f.poll().is_pending());
-        assert!(f.outlet.is_writable());
+        assert!(f.sender.is_writable());
         f.send(&[Bytes::from_static(b"a"), Bytes::from_static(b"b")]);
-        assert!(!f.outlet.is_writable());
+        assert!(!f.sender.is_writable());
         assert_eq!(f.data(), "a");
-        assert!(!f.outlet.is_writable());
+        assert!(!f.sender.is_writable());
         assert_eq!(f.data(), "b");
         assert!(f.poll().is_pending());
-        assert!(f.outlet.is_writable());
+        assert!(f.sender.is_writable());
     }
 
     #[test]
@@ -276,8 +276,8 @@ mod tests {
     fn the_status_follows_all_frames_and_is_sent_once() {
         let mut f = Fixture::new();
         f.send(&[Bytes::from_static(b"a")]);
-        f.outlet.finish(HeaderMap::new());
-        f.outlet.finish(HeaderMap::new());
+        f.sender.finish(HeaderMap::new());
+        f.sender.finish(HeaderMap::new());
         assert_eq!(f.data(), "a");
         assert!(!f.signal.is_up(Flag::Finished));
         let Poll::Ready(Some(frame)) = f.poll() else {
@@ -293,8 +293,8 @@ mod tests {
         let mut f = Fixture::new();
         f.send(&[Bytes::from_static(b"a"), Bytes::from_static(b"b")]);
         assert_eq!(f.data(), "a");
-        f.outlet.finish(HeaderMap::new());
-        f.outlet.abandon();
+        f.sender.finish(HeaderMap::new());
+        f.sender.abandon();
         assert_eq!(f.meter.in_flight(), 0);
         let body = Pin::new(f.body.as_mut().unwrap());
         let next = body.poll_frame(&mut Context::from_waker(Waker::noop()));

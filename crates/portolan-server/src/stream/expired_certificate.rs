@@ -12,8 +12,8 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::state::{Call, OpenStream};
 use crate::CloseReason;
+use crate::closer::Closer;
 use crate::peer::{certificates, not_after};
-use crate::transport::Closer;
 
 /// The certificate with which the client of a stream has connected.
 #[derive(Debug)]

@@ -83,8 +83,8 @@ pub(super) async fn open(
     }
     stream.note_admitted();
     stream.observe(|callbacks, stream| callbacks.stream_admitted(stream));
-    let status = stream.server.observatory.status();
-    stream.record.extensions = status.enrol(&stream.info, node.raw());
+    let status = stream.server.telemetry.status();
+    stream.record.extensions = status.index_extensions(&stream.info, node.raw());
     if stream.record.is_first_of_node() {
         stream.server.log.connected(known.id());
     }

@@ -14,12 +14,12 @@ const GRPC_LIMIT: usize = 4 << 20;
 #[derive(Debug, Default)]
 pub(super) struct OversizedWatch {
     /// The oldest oversized response that the client may not have received.
-    unanswered: Option<Box<Unanswered>>,
+    unanswered: Option<Box<UnansweredResponse>>,
     has_settled: bool,
 }
 
 #[derive(Debug)]
-struct Unanswered {
+struct UnansweredResponse {
     type_url: TypeUrl,
     nonce: Nonce,
     len: usize,
@@ -34,7 +34,7 @@ impl OversizedWatch {
         if !is_oversized || response.reason == Reason::Refresh || self.unanswered.is_some() {
             return;
         }
-        self.unanswered = Some(Box::new(Unanswered {
+        self.unanswered = Some(Box::new(UnansweredResponse {
             type_url: response.type_url.clone(),
             nonce: response.nonce,
             len,
@@ -43,7 +43,7 @@ impl OversizedWatch {
     }
 
     pub(super) fn event(&mut self, server: &Shared, stream: &StreamInfo, event: &Event) {
-        let status = server.observatory.status();
+        let status = server.telemetry.status();
         match event {
             Event::Acked { nonce, .. } | Event::Nacked { nonce, .. } => {
                 // Messages arrive in order, so the answer to a later response counts too. Envoy withholds the ACK of
@@ -80,7 +80,7 @@ impl OversizedWatch {
             resources: unanswered.resources.len(),
             largest: cut(largest.name(), MAX_LOGGED).to_owned(),
         };
-        let status = server.observatory.status();
+        let status = server.telemetry.status();
         status.note_oversized_failure(stream, response);
     }
 }

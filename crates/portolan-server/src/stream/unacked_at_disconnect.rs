@@ -21,14 +21,14 @@ const MAX_AGE: Duration = Duration::from_secs(60 * 60);
 /// reconnected, and that stream knows nothing of the client's present.
 #[derive(Debug, Default)]
 pub(crate) struct UnackedAtDisconnect {
-    memory: Arc<Mutex<Memory>>,
+    memory: Arc<Mutex<DisconnectedNodes>>,
     hasher: RandomState,
 }
 
 /// An open stream of a node with an id.
 #[derive(Debug)]
 pub(super) struct Registration {
-    memory: Arc<Mutex<Memory>>,
+    memory: Arc<Mutex<DisconnectedNodes>>,
     key: NodeKey,
     number: u64,
 }
@@ -37,7 +37,7 @@ pub(super) struct Registration {
 type NodeKey = u64;
 
 #[derive(Debug, Default)]
-struct Memory {
+struct DisconnectedNodes {
     /// The number of each node's newest stream, while that stream is open.
     newest: HashMap<NodeKey, u64>,
     nodes: HashMap<NodeKey, Left>,
@@ -114,7 +114,7 @@ impl Drop for Registration {
     }
 }
 
-impl Memory {
+impl DisconnectedNodes {
     fn note(&mut self, key: NodeKey, unacked: Vec<UnackedResources>) {
         if unacked.is_empty() {
             return;
@@ -211,7 +211,7 @@ mod tests {
             self.open(node, scope).1
         }
 
-        fn memory(&self) -> std::sync::MutexGuard<'_, Memory> {
+        fn memory(&self) -> std::sync::MutexGuard<'_, DisconnectedNodes> {
             lock(&self.memory)
         }
     }

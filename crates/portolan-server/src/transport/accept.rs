@@ -9,8 +9,9 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-use crate::limits::refusals::{Refusal, Refusals};
-use crate::log::Limited;
+use crate::limited_line::Limited;
+use crate::limits::refusals::Refusals;
+use crate::observe::Refusal;
 
 /// The pause after the first error. It doubles with each successive error.
 const SHORTEST: Duration = Duration::from_millis(10);

@@ -7,8 +7,8 @@ use std::io::IoSlice;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::limited_line::Limited;
 use crate::limits::handshakes::PREFACE;
-use crate::log::Limited;
 
 /// The length of the longest start in [`ClientProtocol::of`].
 const KEPT_BYTES: usize = 8;

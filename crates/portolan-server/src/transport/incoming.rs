@@ -14,10 +14,11 @@ use tokio::net::{TcpListener, TcpStream};
 use super::accept::Acceptor;
 use super::listener::Listener;
 use super::{Connection, Connections};
+use crate::limited_line::Limited;
 use crate::limits::file_descriptors::max_connections;
 use crate::limits::handshakes::Layers;
-use crate::limits::refusals::{Refusal, Refusals};
-use crate::log::Limited;
+use crate::limits::refusals::Refusals;
+use crate::observe::Refusal;
 
 /// Maximum number of connections that wait in the kernel. Many proxies can reconnect at once. The kernel may have a
 /// lower limit (`net.core.somaxconn`).

@@ -5,7 +5,7 @@ use portolan_core::internal::protobuf::{self, Value};
 use portolan_types::envoy::config::endpoint::v3::ClusterStats;
 use prost::Message;
 
-use super::RequestError;
+use crate::RequestError;
 
 /// An entry can have two bytes in the message, and some hundred in memory.
 const MAX_ENTRIES: usize = 20_000;

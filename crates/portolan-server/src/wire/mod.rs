@@ -1,6 +1,5 @@
 //! Converts between encoded messages and the types of the session and the source.
 
-mod error;
 #[cfg(feature = "load-reports")]
 pub(crate) mod load_report;
 mod node;
@@ -8,11 +7,8 @@ mod repeated_names;
 mod request;
 mod request_reader;
 mod response;
-mod spare;
 
-pub use error::RequestError;
 pub(crate) use node::{NodeWatch, parse_node};
 pub(crate) use request::{Bounds, Inbound};
 pub(crate) use request_reader::Requests;
 pub(crate) use response::{Framed, frame};
-pub(crate) use spare::SpareBuffers;

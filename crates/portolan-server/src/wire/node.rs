@@ -11,7 +11,7 @@ use prost_types::value::Kind;
 use prost_types::{Struct, Value};
 use std::hash::BuildHasher;
 
-use super::RequestError;
+use crate::RequestError;
 
 /// The maximum length of a node id in bytes. The id of a SPIFFE workload has at most 2048 bytes.
 const MAX_ID: usize = 2048;

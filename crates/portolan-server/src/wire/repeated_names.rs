@@ -8,8 +8,8 @@ use portolan_core::internal::field_numbers::discovery_request;
 use portolan_core::internal::protobuf::{self, Value};
 use portolan_engine::{Request, SotwRequest, Variant};
 
-use super::RequestError;
 use super::request::{Bounds, Inbound, read};
+use crate::RequestError;
 
 /// Fewer names are cheap to decode.
 const MIN_NAMES: usize = 32;

@@ -9,7 +9,7 @@ use portolan_core::internal::protobuf::{self, Malformed, Value};
 use portolan_core::text_without_secrets;
 use portolan_engine::{ClientFeatures, DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
 
-use super::RequestError;
+use crate::RequestError;
 use crate::limits::large_work::Size;
 use crate::limits::request_memory::Reservation;
 

@@ -1,5 +1,5 @@
 use super::table::{RECORDER, REFUSED};
-use crate::limits::refusals::Refusal;
+use crate::observe::Refusal;
 use crate::panics::Panics;
 
 const TOO_MANY_CONNECTIONS: &str = "too_many_connections";

@@ -70,18 +70,22 @@ impl StatusRegistry {
     }
 
     /// Counts an admitted stream until the result is dropped. `node` is encoded.
-    pub(crate) fn enrol(&self, stream: &StreamInfo, node: &[u8]) -> Option<Enrolment> {
+    pub(crate) fn index_extensions(
+        &self,
+        stream: &StreamInfo,
+        node: &[u8],
+    ) -> Option<ExtensionIndexEntry> {
         // The registry has no `Fetch` calls, and a client that polls would pay for each request.
         let group = stream
             .group()
             .filter(|_| stream.method() != Method::Fetch)?;
-        self.extensions.enrol(group, stream.node()?.id(), node)
+        self.extensions.insert(group, stream.node()?.id(), node)
     }
 }
 
 /// The lists of the open streams.
 #[derive(Debug, Default)]
-pub(super) struct Census {
+pub(super) struct ExtensionIndex {
     hasher: RandomState,
     lists: Mutex<HashMap<u64, Weak<ExtensionTypes>>>,
     cohorts: Mutex<BTreeMap<CohortKey, Members>>,
@@ -98,8 +102,8 @@ struct Members {
     streams: BTreeMap<Arc<str>, usize>,
 }
 
-impl Census {
-    fn enrol(self: &Arc<Self>, group: &str, id: &str, node: &[u8]) -> Option<Enrolment> {
+impl ExtensionIndex {
+    fn insert(self: &Arc<Self>, group: &str, id: &str, node: &[u8]) -> Option<ExtensionIndexEntry> {
         let types = self.share(node)?;
         let (key, id): (CohortKey, Arc<str>) = ((group.into(), types.id), id.into());
         let mut cohorts = lock(&self.cohorts);
@@ -109,8 +113,8 @@ impl Census {
             streams: BTreeMap::new(),
         });
         *members.streams.entry(Arc::clone(&id)).or_default() += 1;
-        Some(Enrolment {
-            census: Arc::clone(self),
+        Some(ExtensionIndexEntry {
+            index: Arc::clone(self),
             key,
             id,
         })
@@ -170,15 +174,15 @@ fn type_names(node: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The place of a stream in its cohort.
 #[derive(Debug)]
-pub(crate) struct Enrolment {
-    census: Arc<Census>,
+pub(crate) struct ExtensionIndexEntry {
+    index: Arc<ExtensionIndex>,
     key: CohortKey,
     id: Arc<str>,
 }
 
-impl Drop for Enrolment {
+impl Drop for ExtensionIndexEntry {
     fn drop(&mut self) {
-        let mut cohorts = lock(&self.census.cohorts);
+        let mut cohorts = lock(&self.index.cohorts);
         let Some(Members { streams, .. }) = cohorts.get_mut(&self.key) else {
             return;
         };
@@ -213,20 +217,20 @@ mod tests {
 
     #[test]
     fn nodes_share_a_list_in_any_order_until_their_last_stream_ends() {
-        let census = Arc::<Census>::default();
+        let index = Arc::<ExtensionIndex>::default();
         let mut streams = vec![
-            census.enrol("edge", "b", &node(["x", "y"])),
-            census.enrol("edge", "a", &node(["y", "x"])),
-            census.enrol("edge", "a", &node(["x", "y"])),
-            census.enrol("mesh", "c", &node(["x", "y"])),
+            index.insert("edge", "b", &node(["x", "y"])),
+            index.insert("edge", "a", &node(["y", "x"])),
+            index.insert("edge", "a", &node(["x", "y"])),
+            index.insert("mesh", "c", &node(["x", "y"])),
         ];
-        let [edge, mesh] = census.cohorts().try_into().unwrap();
+        let [edge, mesh] = index.cohorts().try_into().unwrap();
         assert!(Arc::ptr_eq(&edge.types, &mesh.types));
         let list = Arc::downgrade(&edge.types);
         drop((edge, mesh));
         for expected in [vec!["a 2"], vec!["a 2"], vec!["b 1"], vec![]] {
             streams.pop();
-            let cohorts = census.cohorts().into_iter();
+            let cohorts = index.cohorts().into_iter();
             let found = cohorts.map(|it| format!("{} {}", it.first_node, it.nodes));
             assert_eq!(found.collect::<Vec<_>>(), expected);
         }
@@ -235,25 +239,25 @@ mod tests {
 
     #[test]
     fn a_further_node_with_a_known_list_needs_less_than_200_bytes() {
-        let census = Arc::<Census>::default();
+        let index = Arc::<ExtensionIndex>::default();
         let node = node((0..400).map(|number| format!("envoy.extensions.{number:050}")));
         let mut streams = Vec::with_capacity(1001);
-        streams.push(census.enrol("edge", "first", &node));
+        streams.push(index.insert("edge", "first", &node));
         let memory = allocation_counter::measure(|| {
-            let enrol = |number| census.enrol("edge", &format!("edge-{number}"), &node);
-            streams.extend((0..1000).map(enrol));
+            let insert = |number| index.insert("edge", &format!("edge-{number}"), &node);
+            streams.extend((0..1000).map(insert));
         });
-        assert_eq!(census.cohorts()[0].nodes, 1001);
+        assert_eq!(index.cohorts()[0].nodes, 1001);
         assert!(memory.bytes_current < 200 * 1000, "{memory:?}");
     }
 
     #[test]
     fn lists_beyond_the_limits_are_ignored() {
-        let census = Census::default();
-        assert!(census.share(&node(["x"; 0])).is_none());
-        assert!(census.share(&node(["x"; MAX_TYPES + 1])).is_none());
-        assert!(census.share(&node(["x".repeat(MAX_BYTES + 1)])).is_none());
-        let own = |number: usize| census.share(&node([number.to_string()]));
+        let index = ExtensionIndex::default();
+        assert!(index.share(&node(["x"; 0])).is_none());
+        assert!(index.share(&node(["x"; MAX_TYPES + 1])).is_none());
+        assert!(index.share(&node(["x".repeat(MAX_BYTES + 1)])).is_none());
+        let own = |number: usize| index.share(&node([number.to_string()]));
         let mut lists: Vec<_> = (0..=MAX_LISTS).filter_map(own).collect();
         assert_eq!(lists.len(), MAX_LISTS);
         assert!(own(0).is_some());

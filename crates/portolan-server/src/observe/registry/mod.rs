@@ -7,7 +7,6 @@
 //! answers between two responses. A copy would cost time for each publication, and a lock would let a reader delay a stream. The answer
 //! can lack the resources of a stream that is busy for seconds.
 
-mod answers;
 mod commands;
 mod ended;
 mod entry;
@@ -16,6 +15,7 @@ mod index;
 mod node_status;
 mod oversized;
 mod progress;
+mod record_summary;
 mod secret_files;
 mod summaries;
 #[cfg(test)]
@@ -32,19 +32,19 @@ use portolan_core::{Node, ResourceTypes};
 use portolan_engine::Holdings;
 use tokio::sync::oneshot;
 
-pub(crate) use self::answers::Answers;
 pub(crate) use self::commands::Commands;
 pub use self::commands::StreamInspection;
 pub use self::ended::EndedStream;
 use self::ended::EndedStreams;
 pub(super) use self::entry::Entry;
-use self::extensions::Census;
-pub(crate) use self::extensions::Enrolment;
+use self::extensions::ExtensionIndex;
+pub(crate) use self::extensions::ExtensionIndexEntry;
 pub use self::extensions::{ExtensionCohort, ExtensionTypes};
 use self::index::{Index, Slot};
 pub use self::node_status::{NodeStatus, StreamStatus};
 pub use self::oversized::{OversizedFailure, OversizedResponse};
 use self::progress::StreamProgress;
+pub(crate) use self::record_summary::RecordSummary;
 pub use self::summaries::NodeSummaries;
 pub use self::transition_status::{DelayedRemoval, DelayedUpdate, StepAside, TransitionStatus};
 pub use self::type_status::{RejectionStatus, ResponseStatus, TypeStatus};
@@ -84,7 +84,7 @@ pub struct StatusRegistry {
     index: Arc<Index>,
     ended: Arc<EndedStreams>,
     types: Arc<ResourceTypes>,
-    extensions: Arc<Census>,
+    extensions: Arc<ExtensionIndex>,
     has_error_rate_check: Arc<AtomicBool>,
 }
 

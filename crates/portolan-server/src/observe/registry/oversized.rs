@@ -64,10 +64,10 @@ pub struct OversizedFailure {
 
 /// The records by node ID.
 #[derive(Debug, Default)]
-pub(super) struct OversizedFailures(Mutex<HashMap<String, Record>>);
+pub(super) struct OversizedFailures(Mutex<HashMap<String, FailureHistory>>);
 
 #[derive(Debug)]
-struct Record {
+struct FailureHistory {
     failure: OversizedFailure,
     failures: u32,
     last_stream: u64,
@@ -96,14 +96,14 @@ impl StatusRegistry {
     pub(crate) fn note_oversized_failure(&self, stream: &StreamInfo, response: OversizedResponse) {
         let node = node_id(stream);
         let mut records = lock(&self.ended.oversized.0);
-        let previous = records.remove(node).filter(Record::is_recent);
+        let previous = records.remove(node).filter(FailureHistory::is_recent);
         if records.len() == MAX_NODES {
             records.retain(|_, record| record.is_recent());
         }
         if records.len() == MAX_NODES {
             return;
         }
-        let mut record = Record {
+        let mut record = FailureHistory {
             failure: OversizedFailure {
                 node: node.to_owned(),
                 group: stream.group().map(|group| cut(group, MAX_TEXT).into()),
@@ -148,7 +148,7 @@ impl OversizedFailures {
     }
 }
 
-impl Record {
+impl FailureHistory {
     fn is_recent(&self) -> bool {
         self.last_failure.elapsed() < MAX_BACKOFF
     }

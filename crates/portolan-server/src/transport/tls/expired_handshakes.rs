@@ -12,11 +12,11 @@ use tokio_rustls::rustls::{self, AlertDescription, CertificateError};
 use crate::limits::refusals::MAX_BACKOFF;
 
 #[derive(Debug, Default)]
-pub(super) struct ExpiredHandshakes(Mutex<Option<Series>>);
+pub(super) struct ExpiredHandshakes(Mutex<Option<FailureRun>>);
 
 /// Failures without a pause of [`MAX_BACKOFF`] between them.
 #[derive(Clone, Copy, Debug)]
-struct Series {
+struct FailureRun {
     first: SystemTime,
     last: Instant,
 }
@@ -35,7 +35,7 @@ impl ExpiredHandshakes {
         }
         let first = self.since().unwrap_or_else(SystemTime::now);
         let last = Instant::now();
-        *lock(&self.0) = Some(Series { first, last });
+        *lock(&self.0) = Some(FailureRun { first, last });
     }
 
     /// The time of the first failure. `None` once each client must have tried again without one.

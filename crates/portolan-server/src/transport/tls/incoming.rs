@@ -10,8 +10,8 @@ use tokio_rustls::rustls;
 use tokio_rustls::server::TlsStream;
 
 use super::Tls;
+use crate::limited_line::Limited;
 use crate::limits::handshakes::Layers;
-use crate::log::Limited;
 use crate::transport::{Connection, Incoming};
 
 /// Accepts TLS connections, for example for tonic's `serve_with_incoming`. Created by [`Incoming::with_tls`].

@@ -26,9 +26,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 ///
 /// Each new connection uses the newest valid files. Open connections and their streams are not affected by a renewal.
 #[derive(Clone)]
-pub struct Tls(Arc<Shared>);
+pub struct Tls(Arc<TlsState>);
 
-struct Shared {
+struct TlsState {
     files: TlsFiles,
     loaded: RwLock<Loaded>,
     expired_handshakes: ExpiredHandshakes,
@@ -36,7 +36,7 @@ struct Shared {
 
 impl Tls {
     fn new(files: TlsFiles, loaded: Loaded) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(TlsState {
             files,
             loaded: RwLock::new(loaded),
             expired_handshakes: ExpiredHandshakes::default(),

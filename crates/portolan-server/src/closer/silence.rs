@@ -15,15 +15,15 @@ const MIN_SILENCE: Duration = Duration::from_secs(5);
 
 /// The time of the client's last bytes. `None` before the first ones, and after the client has closed the connection.
 #[derive(Debug, Default)]
-pub(super) struct Silence(Mutex<Option<Instant>>);
+pub(crate) struct Silence(Mutex<Option<Instant>>);
 
 impl Silence {
     /// A length of 0 is an EOF.
-    pub(super) fn note_read(&self, len: usize) {
+    pub(crate) fn note_read(&self, len: usize) {
         *lock(&self.0) = (len > 0).then(Instant::now);
     }
 
-    pub(super) fn note_error(&self, error: &io::Error) {
+    pub(crate) fn note_error(&self, error: &io::Error) {
         // Other errors, such as a TCP timeout, do not come from the client.
         if matches!(
             error.kind(),
@@ -33,7 +33,7 @@ impl Silence {
         }
     }
 
-    pub(super) fn is_long(&self) -> bool {
+    pub(crate) fn is_long(&self) -> bool {
         lock(&self.0).is_some_and(|last| last.elapsed() >= MIN_SILENCE)
     }
 }

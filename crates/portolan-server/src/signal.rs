@@ -24,7 +24,7 @@ pub(crate) struct Signal {
 /// A kind of notification.
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
-pub(super) enum Flag {
+pub(crate) enum Flag {
     /// The source may have changed.
     Changed = 1,
     /// The transport requests a response.
@@ -38,14 +38,14 @@ pub(super) enum Flag {
 }
 
 impl Signal {
-    pub(super) fn new(notices: &Arc<NoticeTimes>) -> Self {
+    pub(crate) fn new(notices: &Arc<NoticeTimes>) -> Self {
         Self {
             notices: Arc::clone(notices),
             ..Self::default()
         }
     }
 
-    pub(super) fn raise(&self, flag: Flag) {
+    pub(crate) fn raise(&self, flag: Flag) {
         let before = self.raised.fetch_or(flag as u8, Ordering::AcqRel);
         if before & flag as u8 == 0 {
             self.notify.notify_one();
@@ -53,12 +53,12 @@ impl Signal {
     }
 
     /// Resets a flag and returns whether it was set. Data that was written before setting it is visible afterwards.
-    pub(super) fn take(&self, flag: Flag) -> bool {
+    pub(crate) fn take(&self, flag: Flag) -> bool {
         self.raised.fetch_and(!(flag as u8), Ordering::AcqRel) & flag as u8 != 0
     }
 
     /// Resets [`Flag::Changed`]. If it was set, returns the time of the first notification.
-    pub(super) fn take_changed(&self) -> Option<Instant> {
+    pub(crate) fn take_changed(&self) -> Option<Instant> {
         if !self.take(Flag::Changed) {
             return None;
         }
@@ -70,17 +70,17 @@ impl Signal {
         lock(&self.noticed)
     }
 
-    pub(super) fn is_up(&self, flag: Flag) -> bool {
+    pub(crate) fn is_up(&self, flag: Flag) -> bool {
         self.raised.load(Ordering::Acquire) & flag as u8 != 0
     }
 
     /// Waits until a flag is set after the last wait. Only one task can use this.
-    pub(super) async fn raised(&self) {
+    pub(crate) async fn raised(&self) {
         self.notify.notified().await;
     }
 
     /// Ends the current or next wait without a flag.
-    pub(super) fn interrupt(&self) {
+    pub(crate) fn interrupt(&self) {
         self.notify.notify_one();
     }
 
@@ -92,7 +92,7 @@ impl Signal {
     }
 
     /// Fails if the client has disconnected, or if the stream has to [close](Self::close).
-    pub(super) fn check_open(&self) -> Result<(), CloseReason> {
+    pub(crate) fn check_open(&self) -> Result<(), CloseReason> {
         match self.closed.get() {
             Some(reason) => Err(CloseReason::clone(reason)),
             None if self.is_up(Flag::Disconnected) => Err(CloseReason::Disconnected),

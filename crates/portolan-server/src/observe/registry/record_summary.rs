@@ -17,7 +17,7 @@ const MAX_NAMED_HOSTS: usize = 16;
 
 /// The newest record of a stream, without the parts that change with each response.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Answers {
+pub(crate) struct RecordSummary {
     /// The newest publication of which the client has answered all changes, while a delayed removal kept the stream from settling.
     pub(crate) before_removals: Option<Settlement>,
     /// The type of the next request that the session expects.
@@ -40,7 +40,7 @@ struct Faults {
     missing_since: SystemTime,
 }
 
-impl Answers {
+impl RecordSummary {
     /// Takes the record at the end of a turn. Returns whether anything has changed.
     pub(crate) fn update(&mut self, turn: &TurnEnd<'_>) -> bool {
         let Some(record) = turn.record else {

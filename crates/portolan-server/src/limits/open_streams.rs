@@ -6,8 +6,8 @@ use dashmap::DashMap;
 use portolan_core::{Peer, StreamError, StreamErrorKind};
 use tokio::time::sleep;
 
-use super::signal::{Flag, Signal};
 use crate::limits::silent_streams::SilentStreams;
+use crate::signal::{Flag, Signal};
 use crate::{CloseReason, StreamInfo};
 
 /// Closes streams from outside of their tasks.

@@ -23,7 +23,7 @@ pub(crate) struct SpareBuffers(Mutex<VecDeque<(usize, BytesMut)>>);
 
 impl SpareBuffers {
     /// An empty buffer for `len` bytes. It exceeds them by less than a page.
-    pub(super) fn take(&self, len: usize) -> BytesMut {
+    pub(crate) fn take(&self, len: usize) -> BytesMut {
         if !SIZES.contains(&len) {
             return BytesMut::with_capacity(len);
         }
@@ -38,7 +38,7 @@ impl SpareBuffers {
     }
 
     /// Stores the remainder of a buffer with `size` bytes. It is reused after all other parts were dropped.
-    pub(super) fn put(&self, mut remainder: BytesMut, size: usize) {
+    pub(crate) fn put(&self, mut remainder: BytesMut, size: usize) {
         if !SIZES.contains(&size) {
             return;
         }

@@ -1,5 +1,7 @@
 //! Closes one connection from outside of its task, and finds the connection of a call.
 
+mod silence;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -12,7 +14,7 @@ use http::Extensions;
 use tokio::time::sleep;
 use tonic::transport::server::TcpConnectInfo;
 
-use super::silence::Silence;
+use self::silence::Silence;
 use crate::peer::tcp_info;
 
 /// The time in which the status of a refused stream reaches its client.
@@ -50,12 +52,12 @@ pub(crate) struct Closer {
     discovery_streams: AtomicUsize,
     /// Set while a refusal waits for [`STATUS_TIME`], so that any number of refusals on a connection needs only one task.
     has_refusal: AtomicBool,
-    pub(super) silence: Silence,
+    pub(crate) silence: Silence,
 }
 
 impl Closer {
     /// Creates the handle of a new connection. [`of_call`](Self::of_call) finds it until [`unregister`](Self::unregister).
-    pub(super) fn register(info: &TcpConnectInfo) -> Arc<Self> {
+    pub(crate) fn register(info: &TcpConnectInfo) -> Arc<Self> {
         let closer = Arc::new(Self {
             addresses: Addresses::of(info),
             ..Self::default()
@@ -67,7 +69,7 @@ impl Closer {
         closer
     }
 
-    pub(super) fn unregister(self: &Arc<Self>) {
+    pub(crate) fn unregister(self: &Arc<Self>) {
         if let Some(addresses) = &self.addresses {
             BY_PEER.remove_if_mut(&addresses.remote, |_, closers| {
                 closers.retain(|closer| !Arc::ptr_eq(closer, self));
@@ -106,7 +108,7 @@ impl Closer {
     }
 
     /// Whether the connection was closed. If not, closing it wakes `task`.
-    pub(super) fn is_closed(&self, task: &Waker) -> bool {
+    pub(crate) fn is_closed(&self, task: &Waker) -> bool {
         // The waker is registered before the check, so a `close` in between is not missed.
         self.task.register(task);
         self.closed.load(Ordering::Acquire)

@@ -5,7 +5,7 @@ use portolan_core::{Node, Peer, Standing};
 use portolan_engine::Variant;
 
 use crate::Method;
-use crate::limits::stalled_streams::Meter;
+use crate::meter::Meter;
 
 /// Identifies a stream and its client. Each method of [`Callbacks`](crate::Callbacks) receives one.
 ///
@@ -54,7 +54,7 @@ impl StreamInfo {
         }
     }
 
-    pub(super) fn meter(&self) -> &Meter {
+    pub(crate) fn meter(&self) -> &Meter {
         &self.meter
     }
 
@@ -62,7 +62,7 @@ impl StreamInfo {
         self.node = Some(node);
     }
 
-    pub(super) fn set_group(&mut self, group: Option<Arc<str>>) {
+    pub(crate) fn set_group(&mut self, group: Option<Arc<str>>) {
         self.group = group;
     }
 
@@ -70,7 +70,7 @@ impl StreamInfo {
         self.peer = peer;
     }
 
-    pub(super) fn set_standing(&mut self, standing: Option<Arc<dyn Standing>>) {
+    pub(crate) fn set_standing(&mut self, standing: Option<Arc<dyn Standing>>) {
         self.standing = standing;
     }
 

@@ -37,14 +37,14 @@ const MAX_STREAMS: usize = 100_000;
 /// The state that the streams of a server share. Locked only when an Envoy's stream opens, closes or re-sends.
 #[derive(Debug)]
 pub(crate) struct RecentStreams {
-    /// If the server trusts all claims, no stream has a [`Past`], and the state stays empty.
+    /// If the server trusts all claims, no stream has a [`Resync`], and the state stays empty.
     distrusted: Option<Claims>,
-    state: Mutex<State>,
+    state: Mutex<EndedStreams>,
     hasher: RandomState,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct EndedStreams {
     /// When the streams ended after which the server knew the resources of their nodes.
     ended: HashMap<u64, Instant>,
     /// The same in the order of time, including streams that a later one has continued.
@@ -55,7 +55,7 @@ struct State {
 
 /// The server's knowledge of the previous stream of one Envoy.
 #[derive(Debug)]
-pub(super) struct Past {
+pub(super) struct Resync {
     /// Identifies the node and the types of the stream.
     key: u64,
     /// The time of the next attempt to re-send. `None` if the server knows the previous stream.
@@ -83,7 +83,7 @@ impl RecentStreams {
         variant: Variant,
         stream: u64,
         view: &mut dyn View,
-    ) -> Option<Box<Past>> {
+    ) -> Option<Box<Resync>> {
         let distrusted = self.distrusted?;
         if node.user_agent_name() != "envoy" {
             return None;
@@ -105,7 +105,7 @@ impl RecentStreams {
         let is_trusted = is_known || (was_settled && distrusted != Claims::All);
         let pause = PAUSE + share_of(SPREAD, stream);
         let due = (!is_trusted).then(|| Instant::now() + pause);
-        Some(Box::new(Past {
+        Some(Box::new(Resync {
             key,
             due,
             pause,
@@ -115,18 +115,18 @@ impl RecentStreams {
     }
 
     /// Returns whether the server knows the resources of the client.
-    pub(super) fn close(&self, past: &Past, session: &Session) -> bool {
+    pub(super) fn close(&self, resync: &Resync, session: &Session) -> bool {
         let now = Instant::now();
         // A short stream may have ended before the client named all its versions.
-        if past
+        if resync
             .due
-            .is_some_and(|due| now < due || session.has_resumed_types(past.distrusted))
+            .is_some_and(|due| now < due || session.has_resumed_types(resync.distrusted))
         {
             return false;
         }
         let mut state = lock(&self.state);
-        state.ended.insert(past.key, now);
-        state.order.push_back((past.key, now));
+        state.ended.insert(resync.key, now);
+        state.order.push_back((resync.key, now));
         while let Some(&(key, at)) = state.order.front()
             && (state.order.len() > MAX_STREAMS || now - at >= MAX_AGE)
         {
@@ -154,7 +154,7 @@ impl RecentStreams {
     }
 }
 
-impl Past {
+impl Resync {
     /// With `is_settled`, the server knows the resources of the client, which has ACKed all of them.
     pub(super) fn hand_over(&self, view: &mut dyn View, is_settled: bool) {
         if self.is_handed_over {
@@ -212,7 +212,7 @@ mod tests {
         for key in 0..=MAX_STREAMS as u64 {
             let (due, pause) = (None, PAUSE);
             streams.close(
-                &Past {
+                &Resync {
                     key,
                     due,
                     pause,
