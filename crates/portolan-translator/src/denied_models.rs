@@ -11,11 +11,12 @@
 //! A new pod of `b` must not start from model 1, in which the path is open. So the loop keeps model 2 as an *earlier* model.
 
 use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use portolan_core::{GroupKey, Name, Resource, Version};
 
-use crate::Revision;
-use crate::last_accepted::Denial;
+use crate::report::error_text::with_causes;
+use crate::{DeletionId, GateError, Revision, consistency};
 
 /// Each earlier model takes memory, and one more translation for each new group.
 const MAX_EARLIER: usize = 2;
@@ -112,5 +113,25 @@ impl<G: GroupKey> DeniedModels<G> {
                 *revision = Revision::NONE;
             }
         }
+    }
+}
+
+/// The reason for a denial, in a form that can be compared between groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Denial {
+    Deletion(DeletionId),
+    /// The hash of the error message.
+    Error(u64),
+}
+
+impl Denial {
+    pub(crate) fn new(deletion: Option<DeletionId>, error: &GateError) -> Self {
+        if let Some(id) = deletion {
+            return Self::Deletion(id);
+        }
+        let mut hasher = DefaultHasher::new();
+        let text = consistency::comparable_text(error).unwrap_or_else(|| with_causes(error));
+        text.hash(&mut hasher);
+        Self::Error(hasher.finish())
     }
 }

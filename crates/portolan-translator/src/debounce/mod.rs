@@ -12,7 +12,6 @@
 //! extends the maximum.
 
 mod config;
-mod lane;
 #[cfg(test)]
 mod tests;
 
@@ -20,7 +19,6 @@ use std::time::Duration;
 
 pub use self::config::DebounceConfig;
 use self::config::Timing;
-pub(crate) use self::lane::Lane;
 
 /// The slot for awaited changes, after those of the lanes. In the endpoint lane's slot, they would restart its quiet
 /// period and delay endpoints.
@@ -34,13 +32,13 @@ const SLOTS: usize = AWAITED + 1;
 #[derive(Debug)]
 pub(crate) struct Debounce {
     config: DebounceConfig,
-    waiting: [Option<Waiting>; SLOTS],
+    waiting: [Option<WaitingChanges>; SLOTS],
     last_run: Option<Duration>,
 }
 
 /// The changes in one slot since the last run.
 #[derive(Clone, Copy, Debug)]
-struct Waiting {
+struct WaitingChanges {
     first: Duration,
     due: Duration,
     leading: bool,
@@ -69,7 +67,7 @@ impl Debounce {
     fn record(&mut self, now: Duration, slot: usize, timing: Timing) {
         let quiet_since = |run: Duration| now.saturating_sub(run) >= timing.quiet;
         let leading = self.config.has_leading_edge() && self.last_run.is_none_or(quiet_since);
-        let waiting = self.waiting[slot].get_or_insert(Waiting {
+        let waiting = self.waiting[slot].get_or_insert(WaitingChanges {
             first: now,
             due: now,
             leading,
@@ -98,4 +96,15 @@ impl Debounce {
         self.last_run = Some(now);
         Some(first)
     }
+}
+
+/// How urgent a change is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Config,
+    Endpoints,
+}
+
+impl Lane {
+    pub(crate) const ALL: [Self; 2] = [Self::Config, Self::Endpoints];
 }

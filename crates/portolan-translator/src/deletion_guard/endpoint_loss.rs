@@ -8,7 +8,7 @@ use portolan_core::{Name, Resource, TypeUrl};
 
 use crate::Proposal;
 use crate::deletion_guard::remedy::Remedy;
-use crate::endpoint_list::ENDPOINT_LIST;
+use crate::resource_types::ENDPOINT_LIST;
 
 /// The loss of endpoints that a [`MassDeletionGuard`](crate::MassDeletionGuard::with_max_endpoint_percent) denied: the
 /// [reason](crate::GateError::reason) why the snapshot was not published.

@@ -16,7 +16,7 @@ use super::status::HeldBack;
 use super::status::MAX_LAG;
 use super::{Feed, ModelSource, SourceState, SourceStatus};
 #[cfg(feature = "metrics")]
-use crate::status::metrics::record_source;
+use crate::problem::metrics::record_source;
 use crate::{BoxError, Problem, Publisher, hook_log};
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
@@ -112,7 +112,7 @@ impl<M: Send + Sync + 'static, G: GroupKey> Publisher<M, G> {
     /// Adds a source from [`Follower::spawn`] to the [status](Self::status), and so to the fleet page, until its
     /// follower is dropped. [`follow`](Self::follow) does this itself.
     pub fn show_source(&self, follower: &Follower) {
-        self.board
+        self.status_store
             .add_source(ShownFollower(Arc::downgrade(&follower.0)));
     }
 }

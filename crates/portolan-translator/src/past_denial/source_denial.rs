@@ -11,7 +11,7 @@ use portolan_core::internal::protobuf::repeated;
 use portolan_core::well_known::SECRET;
 use portolan_core::{Name, References, Resource, ResourceSet, Snapshot, TypeUrl};
 
-use super::{PastDenial, Selection, Shrinking};
+use super::{PassingChanges, PastDenial, Shrinking};
 use crate::Proposal;
 
 /// How often the source's checks may reject single resources of a selection.
@@ -68,7 +68,8 @@ impl DeniedResources {
         let proposal = Proposal::new(&(), Some(&previous), &next);
         let references = ReadMode::Stored(references);
         let no_contexts = ResourceSet::default();
-        let mut selection = Selection::of(&proposal, Shrinking::Passes, references, &no_contexts)?;
+        let mut selection =
+            PassingChanges::of(&proposal, Shrinking::Passes, references, &no_contexts)?;
         withhold_invalid(&mut selection, find_invalid);
         if !selection.is_empty() {
             *served = selection.snapshot();
@@ -118,7 +119,7 @@ impl SourceDenial {
         }
     }
 
-    pub(crate) fn withhold_invalid(&self, selection: &mut Selection<'_>) {
+    pub(crate) fn withhold_invalid(&self, selection: &mut PassingChanges<'_>) {
         withhold_invalid(selection, &self.find_invalid);
     }
 }
@@ -133,7 +134,7 @@ impl fmt::Debug for SourceDenial {
 
 /// Withholds the selected resources with errors, or all if an error is in a resource that was not selected.
 fn withhold_invalid(
-    selection: &mut Selection<'_>,
+    selection: &mut PassingChanges<'_>,
     mut find_invalid: impl FnMut(&Snapshot) -> Invalid,
 ) {
     for _ in 0..MAX_ROUNDS {

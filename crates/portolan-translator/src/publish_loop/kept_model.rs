@@ -4,7 +4,7 @@ use portolan_core::internal::{catch_panic, lock};
 use portolan_core::{GroupKey, Name, Version};
 
 use super::Running;
-use crate::last_accepted::Denial;
+use crate::denied_models::Denial;
 use crate::schedule::{Ending, Job};
 use crate::{Outcome, PublishReport, Revision};
 

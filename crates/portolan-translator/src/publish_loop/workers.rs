@@ -25,10 +25,10 @@ const TIME_SLICE: Duration = Duration::from_millis(10);
 
 /// The loop's handle of its workers. If it is dropped, each worker ends after its present job.
 pub(super) struct Workers<M, G: GroupKey> {
-    shared: Arc<Shared<M, G>>,
+    shared: Arc<WorkerState<M, G>>,
 }
 
-struct Shared<M, G: GroupKey> {
+struct WorkerState<M, G: GroupKey> {
     /// Never locked during a call of a translator, a gate, an observer or the cache.
     jobs: Mutex<Jobs<M, G>>,
     wake_loop: Notify,
@@ -39,7 +39,7 @@ struct Shared<M, G: GroupKey> {
 
 impl<M: Send + Sync + 'static, G: GroupKey> Workers<M, G> {
     pub(super) fn new(config: &Config, stages: Arc<Stages<M, G>>, epoch: Instant) -> Self {
-        let shared = Shared {
+        let shared = WorkerState {
             jobs: Mutex::new(Jobs::new(config)),
             wake_loop: Notify::new(),
             stages,
@@ -101,7 +101,7 @@ impl<M, G: GroupKey> Drop for Workers<M, G> {
     }
 }
 
-impl<M, G: GroupKey> Shared<M, G> {
+impl<M, G: GroupKey> WorkerState<M, G> {
     /// The life of a worker.
     fn work(&self, mut input: Input<M, G>, thread: Reservation) {
         let slice_end = self.epoch.elapsed() + TIME_SLICE;

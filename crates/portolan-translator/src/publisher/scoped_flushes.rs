@@ -34,15 +34,15 @@ impl<G> ScopedFlush<G> {
 /// The waiting calls. They are indexed by group, so a report costs nothing for the calls of other groups.
 #[derive(Debug)]
 pub(crate) struct ScopedFlushes<G> {
-    calls: HashMap<u64, Call<G>>,
+    calls: HashMap<u64, PendingFlush<G>>,
     last_number: u64,
-    by_group: HashMap<G, Vec<Waiter>>,
+    by_group: HashMap<G, Vec<GroupWaiter>>,
     /// The calls that [`settle`](Self::settle) replies to.
-    complete: Vec<Call<G>>,
+    complete: Vec<PendingFlush<G>>,
 }
 
 #[derive(Debug)]
-struct Call<G> {
+struct PendingFlush<G> {
     groups_behind: usize,
     reports: AwaitedReports<G>,
     reply: oneshot::Sender<AwaitedReports<G>>,
@@ -50,7 +50,7 @@ struct Call<G> {
 
 /// A call that waits for one group.
 #[derive(Debug)]
-struct Waiter {
+struct GroupWaiter {
     call: u64,
     revision: Revision,
 }
@@ -73,7 +73,7 @@ impl<G: GroupKey> ScopedFlushes<G> {
     ) {
         self.last_number += 1;
         let number = self.last_number;
-        let mut call = Call {
+        let mut call = PendingFlush {
             groups_behind: 0,
             reports: Vec::new(),
             reply: flush.reply,
@@ -83,7 +83,7 @@ impl<G: GroupKey> ScopedFlushes<G> {
                 continue;
             };
             self.drop_cancelled(&group);
-            self.by_group.entry(group).or_default().push(Waiter {
+            self.by_group.entry(group).or_default().push(GroupWaiter {
                 call: number,
                 revision,
             });

@@ -240,6 +240,31 @@ impl fmt::Display for Names {
     }
 }
 
+/// The endpoints and secrets that a group took from a denied snapshot.
+///
+/// The group keeps its last known good configuration, and takes:
+///
+/// - the new versions of its secrets. A trust bundle only takes revocations if the denied snapshot may restrict the peers of its
+///   listeners or clusters;
+/// - the new endpoints of a cluster, unless the denied snapshot changes this cluster, a published route to it, or the settings of
+///   that route's virtual host or filter chain, or puts a direct response, redirect or filter override in front of that route.
+///   A route's name, timeouts and retries do not count, and neither does a route whose path cannot overlap. A missing or emptied
+///   assignment is not taken.
+///
+/// The result must pass all gates. The loop knows the references that the server's reader finds, but not the clusters that a
+/// route selects by a header.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct PastDenial {
+    /// The changes that the group took. Empty if there were none.
+    pub diff: Vec<TypeDiff>,
+    /// The assignments and secrets that do not follow the model: those whose change was not taken, and those whose next
+    /// change would not be. Assignments that the model deletes together with their cluster do not count.
+    pub withheld: Names,
+    /// Which change freezes which of `withheld`, in less than 500 bytes. `None` if there are none.
+    pub(crate) causes: Option<String>,
+}
+
 #[cfg(test)]
 mod tests {
     use portolan_core::well_known::{CLUSTER, ENDPOINT};

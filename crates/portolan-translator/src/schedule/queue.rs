@@ -49,7 +49,7 @@ pub(super) enum Class {
 
 /// A place in the queue.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Place {
+pub(super) enum QueuePosition {
     New(QueuePlace),
     Stale(Turn, Ticket),
 }
@@ -60,13 +60,13 @@ impl<G> Queue<G> {
         Turn(self.order.popped + PASSING_PER_GROUP * groups as u64)
     }
 
-    pub(super) fn push(&mut self, group: G, class: Class) -> Place {
+    pub(super) fn push(&mut self, group: G, class: Class) -> QueuePosition {
         let (ticket, place) = self.order.push(class);
         self.groups.insert(ticket, group);
         place
     }
 
-    pub(super) fn remove(&mut self, place: Place) {
+    pub(super) fn remove(&mut self, place: QueuePosition) {
         if let Some(ticket) = self.order.remove(place) {
             self.groups.remove(&ticket);
         }
@@ -96,23 +96,23 @@ impl<G> Default for Queue<G> {
 }
 
 impl Order {
-    fn push(&mut self, class: Class) -> (Ticket, Place) {
+    fn push(&mut self, class: Class) -> (Ticket, QueuePosition) {
         self.pushed += 1;
         let ticket = Ticket(self.pushed);
         let place = match class {
-            Class::New(peer) => Place::New(self.new.push(peer, ticket)),
+            Class::New(peer) => QueuePosition::New(self.new.push(peer, ticket)),
             Class::Stale(turn) => {
                 self.stale.insert((turn, ticket));
-                Place::Stale(turn, ticket)
+                QueuePosition::Stale(turn, ticket)
             }
         };
         (ticket, place)
     }
 
-    fn remove(&mut self, place: Place) -> Option<Ticket> {
+    fn remove(&mut self, place: QueuePosition) -> Option<Ticket> {
         match place {
-            Place::New(place) => self.new.remove(place),
-            Place::Stale(turn, ticket) => {
+            QueuePosition::New(place) => self.new.remove(place),
+            QueuePosition::Stale(turn, ticket) => {
                 self.stale.remove(&(turn, ticket));
                 Some(ticket)
             }

@@ -8,7 +8,7 @@ use portolan_core::{Resource, ResourceSet, Snapshot};
 
 use crate::TypeDiff;
 use crate::deletion_guard::endpoint_loss;
-use crate::endpoint_list::ENDPOINT_LIST;
+use crate::resource_types::ENDPOINT_LIST;
 
 /// The secrets of `start` that are not those of `newest`. Only these can be older than the ones that a running group has.
 pub(super) fn kept_secrets<'a>(start: &'a Snapshot, newest: &Snapshot) -> Vec<&'a Resource> {

@@ -11,10 +11,10 @@ use crate::{Outcome, PublishReport};
 
 /// Kept apart from the problems, which the loop scans: every group of a healthy fleet can have an advisory.
 #[derive(Debug)]
-pub(super) struct Advisories<G>(Mutex<BTreeMap<G, Entry>>);
+pub(super) struct Advisories<G>(Mutex<BTreeMap<G, GroupAdvisories>>);
 
 #[derive(Debug)]
-struct Entry {
+struct GroupAdvisories {
     name: Arc<str>,
     report: Arc<Report>,
 }
@@ -35,7 +35,7 @@ impl<G: GroupKey> Advisories<G> {
         if checked.advisories().is_empty() {
             return self.forget(group);
         }
-        let entry = Entry {
+        let entry = GroupAdvisories {
             name: name(),
             report: Arc::clone(checked),
         };

@@ -1,11 +1,7 @@
-//! The problems of a loop, for the fleet page and the metrics.
+//! Stores the current problems of a loop, for the fleet page and the metrics.
 
 #[cfg(feature = "consistency")]
 mod advisories;
-mod frozen;
-#[cfg(feature = "metrics")]
-pub(crate) mod metrics;
-mod problem;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,12 +10,10 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use portolan_core::internal::lock;
 use portolan_core::{GroupKey, Name, SnapshotWriter, TypeUrl};
 
-pub(crate) use self::frozen::Frozen;
-#[cfg(feature = "consistency")]
-pub(crate) use self::problem::first_reasons;
-pub use self::problem::{Cause, Problem};
-use crate::consistency::{self, Findings};
+use crate::consistency;
 use crate::model_source::ShownFollower;
+use crate::problem::{Frozen, Problem};
+use crate::report::Findings;
 use crate::tracked::Groups;
 use crate::{Outcome, PublishReport};
 
@@ -36,7 +30,7 @@ use crate::{Outcome, PublishReport};
 /// }
 /// ```
 #[derive(Clone)]
-pub struct PublishStatus(pub(crate) Arc<dyn AnyBoard>);
+pub struct PublishStatus(pub(crate) Arc<dyn AnyStatusStore>);
 
 impl PublishStatus {
     /// The problems of the model sources, and then at most one problem of each group.
@@ -44,11 +38,11 @@ impl PublishStatus {
     /// A group that has had no nodes for the [linger time](crate::PublishLoopBuilder::with_linger) is left out, because
     /// its problem affects no proxy.
     ///
-    /// The groups follow whose new authorities wait for a rollback or a rollout. The [name](Cause::name) of this cause is
+    /// The groups follow whose new authorities wait for a rollback or a rollout. The [name](crate::Cause::name) of this cause is
     /// `trust_withheld`.
     ///
     /// In a `ControlPlane`, the list ends with the groups whose nodes are refused their secrets. The
-    /// [name](Cause::name) of this cause is `secrets_refused`. Such a problem ends when the nodes are admitted or disconnect, and at
+    /// [name](crate::Cause::name) of this cause is `secrets_refused`. Such a problem ends when the nodes are admitted or disconnect, and at
     /// the latest 40 s after the last refusal.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
@@ -128,8 +122,8 @@ impl fmt::Debug for ServerProblems {
     }
 }
 
-/// A [`Board`], whatever its group keys are.
-pub(crate) trait AnyBoard: Send + Sync {
+/// A [`StatusStore`], whatever its group keys are.
+pub(crate) trait AnyStatusStore: Send + Sync {
     fn problems(&self) -> Vec<Problem>;
 
     fn show_server_problems(&self, problems: ServerProblems);
@@ -147,9 +141,9 @@ pub(crate) trait AnyBoard: Send + Sync {
 
 /// The state that the loop writes and a [`PublishStatus`] reads.
 #[derive(Debug)]
-pub(crate) struct Board<G> {
+pub(crate) struct StatusStore<G> {
     /// Only the groups with a problem or with findings.
-    groups: Mutex<BTreeMap<G, Entry>>,
+    groups: Mutex<BTreeMap<G, GroupStatus>>,
     #[cfg(feature = "consistency")]
     advisories: advisories::Advisories<G>,
     sources: Mutex<Vec<ShownFollower>>,
@@ -159,7 +153,7 @@ pub(crate) struct Board<G> {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct GroupStatus {
     #[cfg_attr(
         not(feature = "consistency"),
         expect(dead_code, reason = "only findings are looked up by name")
@@ -173,7 +167,7 @@ struct Entry {
     denied: Findings,
 }
 
-impl<G: GroupKey> Board<G> {
+impl<G: GroupKey> StatusStore<G> {
     pub(crate) fn new(
         tracked: Option<&Arc<Groups<G>>>,
         cache: &Arc<dyn SnapshotWriter<G>>,
@@ -223,7 +217,7 @@ impl<G: GroupKey> Board<G> {
         if let Some(name) = name {
             groups
                 .entry(group.clone())
-                .or_insert_with(|| Entry::new(name));
+                .or_insert_with(|| GroupStatus::new(name));
         }
         let Some(entry) = groups.get_mut(group) else {
             return;
@@ -268,7 +262,7 @@ impl<G: GroupKey> Board<G> {
     }
 }
 
-impl<G: GroupKey> AnyBoard for Board<G> {
+impl<G: GroupKey> AnyStatusStore for StatusStore<G> {
     fn problems(&self) -> Vec<Problem> {
         let sources = self.sources();
         let of_sources = sources.iter().filter_map(ShownFollower::problem);
@@ -305,7 +299,7 @@ impl<G: GroupKey> AnyBoard for Board<G> {
     }
 }
 
-impl Entry {
+impl GroupStatus {
     fn new(name: Arc<str>) -> Self {
         Self {
             name,

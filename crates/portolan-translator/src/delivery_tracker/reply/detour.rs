@@ -6,9 +6,9 @@
 
 use portolan_core::Snapshot;
 
+use super::part_output::{PartContext, PartOutput};
 use super::records::Answered;
 use super::rejected::Report;
-use super::subject::{Evidence, Subject};
 
 #[derive(Debug)]
 pub(crate) struct Detour {
@@ -33,8 +33,8 @@ impl Detour {
     }
 
     /// Whether the client has lost one of the results, and has not ACKed it since.
-    pub(crate) fn has_taken(&self, subjects: &[Subject<'_>], evidence: &dyn Evidence) -> bool {
-        let is_open = |subject| self.acked.may_lack(subject);
-        subjects.iter().any(is_open) && !evidence.is_in(&self.served)
+    pub(crate) fn has_taken(&self, outputs: &[PartOutput<'_>], context: &dyn PartContext) -> bool {
+        let is_open = |output| self.acked.may_lack(output);
+        outputs.iter().any(is_open) && !context.is_in(&self.served)
     }
 }

@@ -9,7 +9,7 @@
 use portolan_core::TypeUrl;
 use portolan_core::internal::nack_text::NackText;
 
-use super::subject::Subject;
+use super::part_output::PartOutput;
 use crate::delivery_tracker::wait::outcome::Rejection;
 
 /// The maximum number of types for which the NACKs of a stream are kept.
@@ -83,28 +83,28 @@ impl LatestNacks {
         rejections
     }
 
-    /// Whether a NACK that no record has followed can concern the subject.
-    pub(super) fn may_have_unrecorded(&self, subject: &Subject<'_>) -> bool {
+    /// Whether a NACK that no record has followed can concern the part's output.
+    pub(super) fn may_have_unrecorded(&self, output: &PartOutput<'_>) -> bool {
         let mut nacks = self.0.iter();
-        nacks.any(|nack| nack.unrecorded != Unrecorded::None && nack.may_concern(subject))
+        nacks.any(|nack| nack.unrecorded != Unrecorded::None && nack.may_concern(output))
     }
 }
 
 impl LatestNack {
-    fn may_concern(&self, subject: &Subject<'_>) -> bool {
+    fn may_concern(&self, output: &PartOutput<'_>) -> bool {
         let nacked_type = self.rejection.type_url();
         let text = NackText::read(self.rejection.message());
         let lists_all_invalid = text.is_complete() && self.unrecorded == Unrecorded::Newest;
         let may_be_invalid = |url: &TypeUrl, name: &str| {
             url == nacked_type && (!lists_all_invalid || text.lists(name))
         };
-        for resource in subject.resources {
+        for resource in output.resources {
             if may_be_invalid(resource.type_url(), resource.name()) {
                 return true;
             }
         }
-        let Some(places) = &subject.places else {
-            return subject.consumers.contains(nacked_type);
+        let Some(places) = &output.places else {
+            return output.consumers.contains(nacked_type);
         };
         let mut pieces = places.iter().map(|place| &place.piece);
         pieces.any(|piece| may_be_invalid(&piece.type_url, &piece.name))

@@ -6,7 +6,7 @@ use portolan_core::{Blame, DeliveryRecord, RejectedResource, Resource, Snapshot,
 
 use super::*;
 use crate::delivery_tracker::CountedNacks;
-use crate::tracked::{Key, Types};
+use crate::resource_types::{Key, Types};
 
 const VIEW: ViewId = ViewId::new(1);
 
@@ -25,7 +25,7 @@ impl Translator {
     }
 }
 
-impl Evidence for Translator {
+impl PartContext for Translator {
     fn has_names(&self) -> bool {
         self.has_names
     }
@@ -122,9 +122,9 @@ fn report_without_model(tracker: &Tracker, number: u64, record: &DeliveryRecord)
     tracker.answered(&"g", VIEW, generation(number), &turn);
 }
 
-fn reply(tracker: &Tracker, subject: Subject<'_>, translator: &Translator) -> String {
+fn reply(tracker: &Tracker, output: PartOutput<'_>, translator: &Translator) -> String {
     let mut status = PartStatus::default();
-    tracker.count(&"g", Some(&[subject]), translator, &mut status);
+    tracker.count(&"g", Some(&[output]), translator, &mut status);
     if let Some(rejection) = status.rejection {
         return format!("NACKed: {}", rejection.message());
     }
@@ -143,36 +143,36 @@ fn reply(tracker: &Tracker, subject: Subject<'_>, translator: &Translator) -> St
 /// The reply to a part that adds the resource `x`.
 fn reply_to_resource(tracker: &Tracker, type_url: TypeUrl, since: u64) -> String {
     let resource = Resource::builder(type_url, "x", Vec::new()).build();
-    let subject = Subject {
+    let output = PartOutput {
         since: generation(since),
         resources: &[resource.unwrap()],
         consumers: Types::default(),
         places: Some(Vec::new()),
     };
-    reply(tracker, subject, &Translator::new(true))
+    reply(tracker, output, &Translator::new(true))
 }
 
 /// The reply to a part whose value is in one piece.
 fn reply_to_value(tracker: &Tracker, piece: Piece, since: u64) -> String {
     let since = generation(since);
-    let subject = Subject {
+    let output = PartOutput {
         since,
         resources: &[],
         consumers: Types::of(&piece.type_url),
         places: Some(vec![Place { piece, since }]),
     };
-    reply(tracker, subject, &Translator::new(true))
+    reply(tracker, output, &Translator::new(true))
 }
 
 /// The reply to a part whose value can be in each route configuration, in a group without named pieces.
 fn reply_to_any_route(tracker: &Tracker, since: u64) -> String {
-    let subject = Subject {
+    let output = PartOutput {
         since: generation(since),
         resources: &[],
         consumers: Types::of(&ROUTE),
         places: None,
     };
-    reply(tracker, subject, &Translator::new(false))
+    reply(tracker, output, &Translator::new(false))
 }
 
 #[test]
@@ -210,13 +210,13 @@ fn is_final_nack(tracker: &Tracker, since: u64) -> bool {
     let since = generation(since);
     let mut piece = Piece::whole(&ROUTE, "x");
     piece.member = Some("shop".into());
-    let subject = Subject {
+    let output = PartOutput {
         since,
         resources: &[],
         consumers: Types::of(&ROUTE),
         places: Some(vec![Place { piece, since }]),
     };
-    reply(tracker, subject, &translator).starts_with("NACKed")
+    reply(tracker, output, &translator).starts_with("NACKed")
 }
 
 #[test]

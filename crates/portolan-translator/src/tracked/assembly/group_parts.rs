@@ -9,9 +9,9 @@ use super::contents::Contents;
 use super::inclusions::{Inclusion, Inclusions};
 use super::piece_log::PieceLog;
 use super::unpublished::UnpublishedParts;
+use crate::resource_types::Types;
 use crate::tracked::graph::run::Run;
 use crate::tracked::graph::{Instance, InstanceId};
-use crate::tracked::type_set::Types;
 use crate::tracked::{Key, PartError, key_of};
 
 pub(crate) struct GroupParts {

@@ -12,7 +12,7 @@ use crate::tracked::Map;
 use crate::tracked::graph::run::Run;
 use crate::tracked::graph::{Instance, InstanceId};
 use crate::tracked::isolation::holds::Holds;
-use crate::tracked::status::part_state::{Held, Stage};
+use crate::tracked::status::part_state::{Held, PartStage};
 use crate::tracked::status::part_states::PartStates;
 
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Unpublished {
         if let Some(holds) = holds
             && let Some(held) = holds.parts.get(&id)
         {
-            states.set_stage(id, Stage::Held(Arc::clone(held)));
+            states.set_stage(id, PartStage::Held(Arc::clone(held)));
             if result.is_ok()
                 && let Some(run) = states.included_run(id)
             {
@@ -95,8 +95,8 @@ impl Unpublished {
             return false;
         }
         let stage = match result {
-            Ok(generation) => Stage::Published(*generation),
-            Err(reason) => Stage::Held(Held::waiting(Arc::clone(reason), self.published_run())),
+            Ok(generation) => PartStage::Published(*generation),
+            Err(reason) => PartStage::Held(Held::waiting(Arc::clone(reason), self.published_run())),
         };
         states.set_stage(id, stage);
         result.is_ok()

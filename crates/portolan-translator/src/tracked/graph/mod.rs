@@ -22,7 +22,7 @@ use self::lagging::LaggingGroups;
 use self::reads::{Expiry, Index, Reads};
 use self::run::Run;
 use super::part::FunctionId;
-use super::status::removals::Removals;
+use super::status::removals::PartRemovals;
 use super::tables::TableId;
 use super::tables::rows::{Edit, Value};
 use super::{Map, Part, PartError, Reader, Tables};
@@ -230,7 +230,7 @@ pub(crate) struct Function {
     id: Option<FunctionId>,
     role: Role,
     pub(crate) call: Box<Call>,
-    pub(crate) removals: Mutex<Removals>,
+    pub(crate) removals: Mutex<PartRemovals>,
     parts: Mutex<Map<Arc<str>, Weak<Instance>>>,
     /// Whether one of its runs added endpoints, or such a function has read its value.
     affects_endpoints: AtomicBool,
@@ -329,7 +329,7 @@ impl Instance {
     }
 
     /// Waits for a running call. Returns `None` if there is a newer run than `seen` now, which may be sufficient.
-    pub(crate) fn begin(&self, seen: &Weak<Run>) -> Option<Running<'_>> {
+    pub(crate) fn begin(&self, seen: &Weak<Run>) -> Option<RunningCall<'_>> {
         let latest = lock(&self.latest);
         let waited = self
             .finished
@@ -339,7 +339,7 @@ impl Instance {
             return None;
         }
         latest.is_running = true;
-        Some(Running(self))
+        Some(RunningCall(self))
     }
 
     pub(crate) fn affects_endpoints(&self) -> bool {
@@ -371,9 +371,9 @@ impl Drop for Instance {
 }
 
 /// A running call, for which other jobs wait.
-pub(crate) struct Running<'a>(&'a Instance);
+pub(crate) struct RunningCall<'a>(&'a Instance);
 
-impl Running<'_> {
+impl RunningCall<'_> {
     pub(crate) fn finish(self, run: &Arc<Run>) {
         let mut latest = lock(&self.0.latest);
         // A slow job for an older model must not replace the run for a newer one.
@@ -384,7 +384,7 @@ impl Running<'_> {
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningCall<'_> {
     fn drop(&mut self) {
         lock(&self.0.latest).is_running = false;
         self.0.finished.notify_all();

@@ -7,8 +7,8 @@ use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::reads::{Expiry, Reads};
 use super::{Graph, Instance};
+use crate::resource_types::Types;
 use crate::tracked::tables::rows::{Value, downcast};
-use crate::tracked::type_set::Types;
 use crate::tracked::{Key, PartError};
 
 /// Immutable, and owned by the groups that use it. It keeps the parts that it includes alive, but not their runs. Parts can
@@ -28,7 +28,7 @@ pub(crate) struct Run {
     /// In the order of the calls. A failed run has only the parts whose values it has read.
     pub(crate) uses: Box<[Use]>,
 
-    pub(crate) outcome: Arc<Outcome>,
+    pub(crate) outcome: Arc<RunResult>,
     /// Sorted by type and name. Empty after a failure.
     pub(crate) resources: Box<[Resource]>,
     /// The types of `resources`.
@@ -56,11 +56,11 @@ pub(crate) struct Run {
 pub(crate) struct Use {
     pub(crate) part: Arc<Instance>,
     /// The result of `include_value`.
-    pub(crate) seen: Option<Arc<Outcome>>,
+    pub(crate) seen: Option<Arc<RunResult>>,
 }
 
 /// The value or the error of a function.
-pub(crate) struct Outcome(pub(crate) Result<Box<dyn Value>, PartError>);
+pub(crate) struct RunResult(pub(crate) Result<Box<dyn Value>, PartError>);
 
 impl Run {
     pub(crate) fn error(&self) -> Option<&PartError> {
@@ -99,7 +99,7 @@ impl Run {
     /// The parts whose values the function has read.
     pub(crate) fn values(
         &self,
-    ) -> impl DoubleEndedIterator<Item = (&Arc<Instance>, &Arc<Outcome>)> {
+    ) -> impl DoubleEndedIterator<Item = (&Arc<Instance>, &Arc<RunResult>)> {
         let uses = self.uses.iter();
         uses.filter_map(|used| Some((&used.part, used.seen.as_ref()?)))
     }
@@ -138,7 +138,7 @@ impl Use {
     }
 }
 
-impl Outcome {
+impl RunResult {
     pub(crate) fn value<T: Clone + 'static>(&self) -> Result<T, PartError> {
         match &self.0 {
             Ok(value) => Ok(downcast::<T>(&**value).clone()),

@@ -133,7 +133,7 @@ fn held_resources<'a>(
 struct WaiterSearch<'a> {
     parts: &'a GroupParts,
     /// A part can occur several times.
-    waiters: Vec<Waiter<'a>>,
+    waiters: Vec<WaitingPart<'a>>,
 }
 
 impl<'a> WaiterSearch<'a> {
@@ -158,7 +158,7 @@ impl<'a> WaiterSearch<'a> {
             } else {
                 Some(held)
             };
-            self.add_with_values(Waiter::new(adder, cause, None), divided);
+            self.add_with_values(WaitingPart::new(adder, cause, None), divided);
         }
         partly_held.retain(|part| !wholly_held.contains(part));
         partly_held
@@ -168,7 +168,7 @@ impl<'a> WaiterSearch<'a> {
     fn add_failed_parts(&mut self) {
         let inclusions = &self.parts.inclusions;
         for (cause, failed) in inclusions.failed() {
-            self.add_with_values(Waiter::new(failed, cause, None), None);
+            self.add_with_values(WaitingPart::new(failed, cause, None), None);
         }
         // A failed part behind `include_last_good` is not included, so the loop above has missed it.
         for (fallback, cause) in inclusions.fallbacks() {
@@ -178,7 +178,7 @@ impl<'a> WaiterSearch<'a> {
             {
                 // The part may have failed before it named its pieces. The fallback has the names of the last good run.
                 let owner = owner_if_named(fallback);
-                self.add_with_values(Waiter::new(failed, cause, owner), None);
+                self.add_with_values(WaitingPart::new(failed, cause, owner), None);
             }
         }
     }
@@ -186,7 +186,7 @@ impl<'a> WaiterSearch<'a> {
     /// Adds a part, and the parts below it whose new values are held.
     ///
     /// With `divided`, only the values in the held virtual hosts or filter chains of that resource count. Otherwise all do.
-    fn add_with_values(&mut self, top: Waiter<'a>, divided: Option<&HeldResource<'a>>) {
+    fn add_with_values(&mut self, top: WaitingPart<'a>, divided: Option<&HeldResource<'a>>) {
         let mut ahead = vec![(top, divided)];
         let mut visited = BTreeSet::from([top.inclusion.id()]);
         while let Some((waiter, divided)) = ahead.pop() {
@@ -208,7 +208,10 @@ impl<'a> WaiterSearch<'a> {
                     }
                 }
                 if visited.insert(inclusion.id()) {
-                    ahead.push((Waiter::new(inclusion, cause, waiter.owner), divided_below));
+                    ahead.push((
+                        WaitingPart::new(inclusion, cause, waiter.owner),
+                        divided_below,
+                    ));
                 }
             }
         }
@@ -278,14 +281,14 @@ impl<'a> WaiterSearch<'a> {
 
 /// A part whose result may be in a held piece.
 #[derive(Clone, Copy)]
-struct Waiter<'a> {
+struct WaitingPart<'a> {
     inclusion: &'a Inclusion,
     cause: &'a PartError,
     /// The part that names the piece.
     owner: Option<&'a Inclusion>,
 }
 
-impl<'a> Waiter<'a> {
+impl<'a> WaitingPart<'a> {
     /// The nearest part with a name is the owner. A part further up can name a piece of its own, and read those of all tenants.
     fn new(
         inclusion: &'a Inclusion,

@@ -11,10 +11,10 @@ use portolan_core::well_known::SECRET;
 use portolan_core::{Resource, Snapshot, without_secrets};
 
 use super::holds::Holds;
+use crate::resource_types::Types;
 use crate::tracked::assembly::contents::entry;
 use crate::tracked::assembly::group_parts::GroupParts;
 use crate::tracked::key_of;
-use crate::tracked::type_set::Types;
 
 /// Holds each new or changed resource with a private key, if the function of the group has failed.
 pub(crate) fn hold_private_keys(

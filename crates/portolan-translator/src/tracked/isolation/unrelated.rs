@@ -13,11 +13,11 @@ use portolan_core::well_known::ROUTE;
 use portolan_core::{Resource, Snapshot};
 
 use super::holds::Holds;
+use crate::resource_types::Types;
 use crate::tracked::assembly::contents::target_exists;
 use crate::tracked::assembly::inclusions::{InclusionState, Inclusions};
 use crate::tracked::graph::InstanceId;
 use crate::tracked::key_of;
-use crate::tracked::type_set::Types;
 
 /// Whether a part that has joined, left or changed its value is in no held piece, and has not failed. Its resources do not count here.
 pub(crate) fn is_unrelated_value(

@@ -6,7 +6,7 @@
 use portolan_core::GroupKey;
 
 use crate::Publisher;
-use crate::delivery_tracker::roll::StreamAnswer;
+use crate::delivery_tracker::stream_acks::StreamAnswer;
 use crate::tracked::{Part, Tables};
 
 const UNKNOWN_PARTS: &str =
@@ -59,12 +59,12 @@ impl<G: GroupKey> Publisher<Tables, G> {
         if question.reads_sources && self.read_sources().await.is_err() {
             return Answer::default();
         }
-        let Some(groups) = self.board.tracked() else {
+        let Some(groups) = self.status_store.tracked() else {
             return Answer::default();
         };
         // A translation that timed out or panicked leaves the effect of each edit unknown. Each part seems unused after the loop's end.
         let was_lost = groups.lost_job().is_some();
-        let (status, roll) = self.call_roll(part.id(), &question.key);
+        let (status, stream_acks) = self.list_stream_acks(part.id(), &question.key);
         if was_lost || groups.lost_job().is_some() || self.stages().is_none() {
             return Answer::default();
         }
@@ -81,11 +81,11 @@ impl<G: GroupKey> Publisher<Tables, G> {
         Answer {
             is_current: true,
             is_used,
-            is_published: !roll.lacks_edit && !may_have_part,
-            published_pieces: roll.published_pieces,
+            is_published: !stream_acks.lacks_edit && !may_have_part,
+            published_pieces: stream_acks.published_pieces,
             error: status.error.as_ref().map(ToString::to_string),
             withheld: withheld.map(str::to_owned),
-            streams: roll.streams,
+            streams: stream_acks.streams,
         }
     }
 }

@@ -17,14 +17,14 @@ use crate::tracked::{Map, Tables};
 /// The loop's side of all watches with rows.
 #[derive(Default)]
 pub(crate) struct RowWatches {
-    state: Mutex<State>,
+    state: Mutex<EditState>,
     /// Wakes the loop for a new watch.
     added: Notify,
 }
 
 /// `attempted` and `awaited` are at most `revision`.
 #[derive(Default)]
-struct State {
+struct EditState {
     tables: Tables,
     revision: u64,
     watches: Vec<Weak<EditedRows>>,
@@ -44,7 +44,7 @@ impl RowWatches {
         let watch = Arc::new(EditedRows {
             table,
             started_at: state.revision,
-            list: Mutex::new(List { rows, edited_at }),
+            list: Mutex::new(RowEdits { rows, edited_at }),
         });
         state.watches.retain(|known| known.strong_count() > 0);
         state.watches.push(Arc::downgrade(&watch));
@@ -112,10 +112,10 @@ pub(crate) struct EditedRows {
     table: TableId,
     /// The watch does not know which keys were deleted up to this revision.
     started_at: u64,
-    list: Mutex<List>,
+    list: Mutex<RowEdits>,
 }
 
-struct List {
+struct RowEdits {
     rows: Rows,
     /// The revision of the last edit. Only the reader of the watch removes entries.
     edited_at: Map<Arc<str>, u64>,

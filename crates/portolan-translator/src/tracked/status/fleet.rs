@@ -14,7 +14,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::answer::{Answer, Question};
-use crate::delivery_tracker::roll::{AwaitedClients, Client, StreamAnswer, StreamReply, by_node};
+use crate::delivery_tracker::stream_acks::{
+    AwaitedClients, Client, StreamAnswer, StreamReply, by_node,
+};
 use crate::tracked::PartState;
 
 /// The pause between two rounds starts with this time, and doubles.

@@ -53,7 +53,7 @@ impl<G: GroupKey> PartWatch<G> {
     /// Also yields the row of `table` that has the key of each part, whenever the row or its status changes. Put the generation of your
     /// object into the row.
     ///
-    /// The parts must have the same keys as their rows. A row without a part is [unused](super::PartState::Unused).
+    /// The parts must have the same keys as their rows. A row without a part is [unused](crate::tracked::PartState::Unused).
     #[must_use]
     pub fn with_rows<V>(mut self, table: Table<V>) -> RowWatch<G, V>
     where
@@ -74,7 +74,7 @@ impl<G: GroupKey, V: Send + Sync + 'static> RowWatch<G, V> {
     /// The next key, with its row and the status of that row. It yields each row once at first. Returns `None` when the loop has ended.
     ///
     /// The row is `None` after its deletion, and for a part that runs without a row. A deleted object may serve until its state is
-    /// [`Unused`](super::PartState::Unused).
+    /// [`Unused`](crate::tracked::PartState::Unused).
     ///
     /// The call is cancel safe.
     pub async fn next(&mut self) -> Option<(Arc<str>, Option<Arc<V>>, PartStatus)> {

@@ -22,10 +22,10 @@ pub(crate) enum Cover {
 /// The parts of a watch that translations have touched since its last round.
 pub(crate) struct TouchedKeys {
     function: FunctionId,
-    state: Mutex<State>,
+    state: Mutex<TouchedState>,
 }
 
-struct State {
+struct TouchedState {
     cover: Cover,
     keys: BTreeSet<Arc<str>>,
 }
@@ -34,7 +34,7 @@ impl TouchedKeys {
     pub(crate) fn new(function: FunctionId) -> Self {
         Self {
             function,
-            state: Mutex::new(State {
+            state: Mutex::new(TouchedState {
                 cover: Cover::Part,
                 keys: BTreeSet::new(),
             }),

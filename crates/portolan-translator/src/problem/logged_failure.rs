@@ -1,8 +1,8 @@
 use portolan_core::internal::LogPhrase;
 
-use super::Outcome;
-use super::error_text::with_causes;
+use crate::Outcome;
 use crate::deletion_guard::remedy::split_off_advice;
+use crate::report::error_text::with_causes;
 
 /// The reason why a model was not published, as the fields of a log event. See [`LogPhrase`] for why they are separate.
 #[derive(Debug)]

@@ -4,11 +4,11 @@ use portolan_analysis::pieces::Piece;
 use portolan_core::{Generation, Name, Resource, Snapshot};
 
 use crate::delivery_tracker::wait::outcome::Rejection;
-use crate::tracked::{Key, Types};
+use crate::resource_types::{Key, Types};
 
 /// The published result of a part: the resources that it adds, and its value, which other parts put into their resources.
 #[derive(Debug)]
-pub(crate) struct Subject<'a> {
+pub(crate) struct PartOutput<'a> {
     /// The first publication with the result.
     pub(crate) since: Generation,
     pub(crate) resources: &'a [Resource],
@@ -27,7 +27,7 @@ pub(crate) struct Place {
 }
 
 /// The translator's knowledge of the results that a status counts.
-pub(crate) trait Evidence {
+pub(crate) trait PartContext {
     /// Whether parts name their pieces, so that a status must not have the NACK of another part.
     fn has_names(&self) -> bool;
     /// Whether steering serves this node a snapshot without the results.
@@ -81,8 +81,8 @@ pub(crate) struct Culprit {
     pub(crate) is_final: bool,
 }
 
-/// The role of a subject in a NACK that keeps it from a client.
-pub(crate) enum Concern<'a> {
+/// The role of a part's output in a NACK that keeps it from a client.
+pub(crate) enum NackAttribution<'a> {
     Caused(&'a Rejection),
     /// Another result can be the cause. The message is `None` if it is unknown, or if it may concern another tenant's member.
     Suspected(Option<&'a Rejection>),

@@ -8,7 +8,7 @@ use portolan_core::Node;
 
 /// One reading of a part, in all groups of one replica.
 #[derive(Debug, Default)]
-pub(crate) struct Roll {
+pub(crate) struct StreamAcks {
     pub(crate) streams: Vec<StreamAnswer>,
     /// Whether a group does not serve the edit, whatever its nodes have answered.
     pub(crate) lacks_edit: bool,

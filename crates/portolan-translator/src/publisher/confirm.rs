@@ -1,13 +1,10 @@
 //! Publishes a deletion that the guard denied.
 
-use std::fmt;
-use std::num::ParseIntError;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use portolan_core::GroupKey;
 
-use crate::{Closed, PublishReport, Publisher};
+use crate::{Closed, DeletionId, PublishReport, Publisher};
 
 /// The reason why [`Publisher::confirm_deletion`] published nothing.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -87,24 +84,5 @@ impl<M, G: GroupKey> Publisher<M, G> {
             Some(id) => Ok((id, report)),
             None => Err(ConfirmError::NothingDenied(report)),
         }
-    }
-}
-
-/// Identifies what a denied snapshot deletes. Models that delete the same resources have the same id, although their
-/// other resources differ. Its text has 16 hexadecimal digits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DeletionId(pub(crate) u64);
-
-impl fmt::Display for DeletionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
-
-impl FromStr for DeletionId {
-    type Err = ParseIntError;
-
-    fn from_str(text: &str) -> Result<Self, ParseIntError> {
-        u64::from_str_radix(text, 16).map(Self)
     }
 }

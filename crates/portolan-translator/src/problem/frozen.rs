@@ -3,7 +3,7 @@
 use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{ResourceSet, Snapshot};
 
-use crate::report::logged_failure::LoggedFailure;
+use crate::problem::logged_failure::LoggedFailure;
 use crate::{Outcome, PublishReport};
 
 #[derive(Debug, Default)]

@@ -1,17 +1,23 @@
-//! A set of resource types in 16 bits, which each run and each use can afford.
+//! Identifies resources and their types.
 
 use std::ops::BitOr;
 
 use portolan_analysis::pieces::DECIDING;
-use portolan_core::TypeUrl;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, LOCALITY_ENDPOINT, ROUTE, RUNTIME,
     SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
 };
+use portolan_core::{Name, TypeUrl};
 
-use crate::endpoint_list::ENDPOINT_LIST;
+/// A list collection of endpoints (LEDS). The members of a glob collection have the type `LOCALITY_ENDPOINT`.
+pub(crate) const ENDPOINT_LIST: TypeUrl =
+    TypeUrl::from_static("type.googleapis.com/envoy.config.endpoint.v3.LbEndpointCollection");
 
-/// A set of resource types. All types that the library does not know count as one.
+/// Identifies a resource in a snapshot.
+pub(crate) type Key = (TypeUrl, Name);
+
+/// A set of resource types in 16 bits, which each run and each use of a part can afford. All types that the library does
+/// not know count as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Types(u16);
 
@@ -32,15 +38,15 @@ static KNOWN: [TypeUrl; 12] = [
 ];
 
 impl Types {
-    pub(super) const ENDPOINTS: Self = Self(0b111);
-    pub(super) const ENDPOINTS_AND_SECRETS: Self = Self(0b1111);
+    pub(crate) const ENDPOINTS: Self = Self(0b111);
+    pub(crate) const ENDPOINTS_AND_SECRETS: Self = Self(0b1111);
 
     pub(crate) fn of(type_url: &TypeUrl) -> Self {
         let known = KNOWN.iter().position(|known| known == type_url);
         Self(1 << known.unwrap_or(KNOWN.len()))
     }
 
-    pub(super) fn of_all<'a>(type_urls: impl IntoIterator<Item = &'a TypeUrl>) -> Self {
+    pub(crate) fn of_all<'a>(type_urls: impl IntoIterator<Item = &'a TypeUrl>) -> Self {
         let mut all = Self::default();
         for type_url in type_urls {
             all = all | Self::of(type_url);
@@ -49,7 +55,7 @@ impl Types {
     }
 
     /// Whether one of the types decides about a request before it reaches a cluster.
-    pub(super) fn decides(self) -> bool {
+    pub(crate) fn decides(self) -> bool {
         DECIDING.iter().any(|url| self.contains(url))
     }
 
@@ -57,7 +63,7 @@ impl Types {
         self.intersects(Self::of(type_url))
     }
 
-    pub(super) fn intersects(self, other: Self) -> bool {
+    pub(crate) fn intersects(self, other: Self) -> bool {
         self.0 & other.0 != 0
     }
 }

@@ -1,3 +1,10 @@
+//! The problems of a group or a source, as the fleet page, the log and the metrics show them.
+
+mod frozen;
+pub(crate) mod logged_failure;
+#[cfg(feature = "metrics")]
+pub(crate) mod metrics;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -6,16 +13,12 @@ use portolan_core::LogLimit;
 use portolan_core::internal::text::cut_middle;
 use tokio::time::Instant;
 
-use super::Frozen;
-use crate::report::error_text::with_causes;
+pub(crate) use self::frozen::Frozen;
+use crate::report::error_text::{MAX_REASONS_LEN, first_reasons, with_causes};
 use crate::{
     DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
     PublishReport, UnknownGroup, consistency,
 };
-
-/// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
-const MAX_REASONS: usize = 3;
-const MAX_REASONS_LEN: usize = 990;
 
 /// A reason why changes of the model do not reach a group, or do not reach the loop.
 #[derive(Clone, Debug)]
@@ -43,7 +46,7 @@ pub struct Problem {
         not(feature = "metrics"),
         expect(dead_code, reason = "only a metric has this number")
     )]
-    pub(super) frozen: usize,
+    pub(crate) frozen: usize,
     /// The IDs of the nodes that are refused their secrets. Empty for other causes.
     pub(crate) refused_nodes: Vec<String>,
     /// `since` on the monotonic clock.
@@ -134,7 +137,7 @@ impl Problem {
     }
 
     /// The problem of a group whose new authorities the cache withholds.
-    pub(super) fn of_withheld_trust(group: &str, reason: &str, since: SystemTime) -> Self {
+    pub(crate) fn of_withheld_trust(group: &str, reason: &str, since: SystemTime) -> Self {
         let age = since.elapsed().unwrap_or_default();
         Self {
             since,
@@ -143,7 +146,7 @@ impl Problem {
     }
 
     /// The problem in a report; `None` if the group has the whole model.
-    pub(super) fn of(
+    pub(crate) fn of(
         report: &PublishReport,
         frozen: &Frozen,
         name: impl FnOnce() -> Arc<str>,
@@ -190,7 +193,7 @@ impl Problem {
 
     /// Keeps the start of the group's previous problem, because the group still lacks that change. An omitted part
     /// holds nothing back, so it has its own start.
-    pub(super) fn continues(&mut self, previous: &Self) {
+    pub(crate) fn continues(&mut self, previous: &Self) {
         let is_local = |cause| cause == Cause::PartOmitted;
         if self.cause == previous.cause || !(is_local(self.cause) || is_local(previous.cause)) {
             (self.since, self.began) = (previous.since, previous.began);
@@ -203,20 +206,6 @@ fn first_of(cause: Cause, all: &[impl fmt::Display]) -> Option<(Cause, String)> 
         return None;
     }
     Some((cause, first_reasons(all, all.len())))
-}
-
-/// Joins the first of `total` reasons. One alone can be a mere consequence, such as a listener whose invalid secret was left out.
-pub(crate) fn first_reasons(reasons: &[impl fmt::Display], total: usize) -> String {
-    let first = &reasons[..reasons.len().min(MAX_REASONS)];
-    let mut texts = Vec::new();
-    for reason in first {
-        // Each reason keeps its end, which has the error.
-        texts.push(cut_middle(&reason.to_string(), MAX_REASONS_LEN / first.len()).into_owned());
-    }
-    if total > first.len() {
-        texts.push(format!("and {} more", total - first.len()));
-    }
-    texts.join("; ")
 }
 
 /// A guard that the user added as a gate has the same errors as the loop's own guard, but takes no confirmation.
