@@ -383,12 +383,12 @@ struct ListedResource {
     secret: Option<SecretSummary>,
     refers_to: Vec<Target>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    origin: Option<Origin>,
+    origin: Option<PartOrigin>,
 }
 
 /// The part of a tracked translator that added a resource.
 #[derive(Serialize)]
-struct Origin {
+struct PartOrigin {
     part: &'static str,
     key: String,
 }
@@ -409,7 +409,7 @@ fn resources(
         let references = resource.facts(xds.references()).references().iter();
         let origin = origins.get(&(resource.type_url().clone(), resource.name().clone()));
         ListedResource {
-            origin: origin.map(|(part, key)| Origin {
+            origin: origin.map(|(part, key)| PartOrigin {
                 part,
                 key: key.to_string(),
             }),

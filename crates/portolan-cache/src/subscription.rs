@@ -11,11 +11,11 @@ pub(crate) const MAX_WATCHED: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct Subscription {
     wildcard: bool,
-    names: Names,
+    names: SubscribedNames,
 }
 
 #[derive(Debug)]
-enum Names {
+enum SubscribedNames {
     Few(BTreeSet<Name>),
     /// Too many names to store. Contains their number.
     Many(usize),
@@ -68,7 +68,7 @@ impl Subscription {
     /// The names that wake the stream individually.
     pub(crate) fn watched(&self) -> Vec<Name> {
         match &self.names {
-            Names::Few(names) if !self.wildcard && !names.is_empty() => {
+            SubscribedNames::Few(names) if !self.wildcard && !names.is_empty() => {
                 names.iter().cloned().collect()
             }
             _ => Vec::new(),
@@ -77,7 +77,7 @@ impl Subscription {
 
     /// Whether `more` names could raise the number of stored ones above `max`.
     pub(crate) fn may_exceed(&self, more: usize, max: usize) -> bool {
-        matches!(&self.names, Names::Few(names) if names.len() + more > max)
+        matches!(&self.names, SubscribedNames::Few(names) if names.len() + more > max)
     }
 
     pub(crate) fn is_wildcard(&self) -> bool {
@@ -86,17 +86,17 @@ impl Subscription {
 
     /// Whether every change wakes the stream.
     pub(crate) fn is_broad(&self) -> bool {
-        self.wildcard || matches!(self.names, Names::Many(_))
+        self.wildcard || matches!(self.names, SubscribedNames::Many(_))
     }
 }
 
-impl Default for Names {
+impl Default for SubscribedNames {
     fn default() -> Self {
         Self::Few(BTreeSet::new())
     }
 }
 
-impl Names {
+impl SubscribedNames {
     /// Returns the added and removed names. They are only known while individual names are stored.
     fn apply(&mut self, change: &SubscriptionChange<'_>, max: usize) -> (Vec<Name>, Vec<Name>) {
         if let Self::Few(names) = self

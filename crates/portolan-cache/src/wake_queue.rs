@@ -23,17 +23,17 @@ pub(crate) trait Audience {
 ///
 /// An item must not be queued twice. Its owner has to remember whether it is queued.
 #[derive(Debug)]
-pub(crate) struct WakeQueue<T>(Mutex<Inner<T>>);
+pub(crate) struct WakeQueue<T>(Mutex<WakeQueueState<T>>);
 
 #[derive(Debug)]
-struct Inner<T> {
+struct WakeQueueState<T> {
     queue: VecDeque<Arc<T>>,
     waiting: Vec<Waker>,
 }
 
 impl<T> WakeQueue<T> {
     pub(crate) fn new() -> Self {
-        Self(Mutex::new(Inner {
+        Self(Mutex::new(WakeQueueState {
             queue: VecDeque::new(),
             waiting: Vec::new(),
         }))

@@ -9,7 +9,7 @@ use portolan_cache::SnapshotCacheWriter;
 use portolan_core::{GroupKey, LogLimit};
 use portolan_translator::{ConfirmError, DeletionId, PublishStatus, Publisher};
 
-use super::Desk;
+use super::CommandContext;
 use super::plan::{Plan, all_succeeded, fingerprint, nothing_to_do};
 use super::request::Arguments;
 use crate::api::AffectedGroup;
@@ -65,7 +65,7 @@ fn problem(error: ConfirmError) -> Problem {
     }
 }
 
-impl Desk {
+impl CommandContext {
     pub(super) fn plan_confirmation(&self, arguments: &Arguments) -> Result<Plan, Problem> {
         let confirm = self
             .commands

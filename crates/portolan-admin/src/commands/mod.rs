@@ -130,19 +130,22 @@ impl fmt::Debug for Commands {
 }
 
 /// The parts of a control plane on which commands act.
-pub(crate) struct Desk {
+pub(crate) struct CommandContext {
     pub(crate) commands: Option<Commands>,
     pub(crate) fleet: Arc<Fleet>,
     pub(crate) histories: Histories,
 }
 
-impl Desk {
+impl CommandContext {
     /// The route that reads the log, and the routes of the commands.
     pub(crate) fn routes(self) -> (Router, Router) {
-        let desk = Arc::new(self);
+        let context = Arc::new(self);
         let log = Router::new().route("/api/v1/commands", get(overview));
         let commands = Router::new().route("/api/v1/commands/{command}", post(receive));
-        (log.with_state(Arc::clone(&desk)), commands.with_state(desk))
+        (
+            log.with_state(Arc::clone(&context)),
+            commands.with_state(context),
+        )
     }
 
     fn plan(&self, command: Command, arguments: &Arguments) -> Result<Plan, Problem> {
@@ -179,8 +182,8 @@ impl Desk {
     }
 }
 
-async fn overview(State(desk): State<Arc<Desk>>) -> Json<CommandsJson> {
-    let log = desk
+async fn overview(State(context): State<Arc<CommandContext>>) -> Json<CommandsJson> {
+    let log = context
         .commands
         .as_ref()
         .map(|commands| commands.log.records());
@@ -191,16 +194,16 @@ async fn overview(State(desk): State<Arc<Desk>>) -> Json<CommandsJson> {
 }
 
 async fn receive(
-    State(desk): State<Arc<Desk>>,
+    State(context): State<Arc<CommandContext>>,
     Path(name): Path<String>,
     request: Request,
 ) -> Result<Json<CommandReport>, Problem> {
-    let commands = desk.commands.clone();
+    let commands = context.commands.clone();
     let commands = commands.ok_or_else(|| {
         Problem::denied("the command routes of this control plane are off").with_code("off")
     })?;
     let (head, body) = request.into_parts();
-    let peer = crate::read_access::peer(&desk.fleet.xds, &head.extensions);
+    let peer = crate::read_access::peer(&context.fleet.xds, &head.extensions);
     let peer = peer.ok_or_else(|| Problem::denied("the client cannot be identified"))?;
     let note_denial = |problem: &Problem| commands.log.denied(&name, &peer, problem);
     commands
@@ -215,13 +218,15 @@ async fn receive(
     let caller = Caller::new(command, &arguments, &peer, &head);
     let author = commands.access.author(&caller).inspect_err(note_denial)?;
     if arguments.dry_run {
-        return desk.run(command, arguments, None).await.map(Json);
+        return context.run(command, arguments, None).await.map(Json);
     }
     let signature = Signature::new(author, &arguments)?;
     // A client that leaves must neither interrupt the command nor keep it out of the log.
     let task = tokio::spawn(async move {
         let target = arguments.describe_target();
-        let result = desk.run(command, arguments, Some(signature.clone())).await;
+        let result = context
+            .run(command, arguments, Some(signature.clone()))
+            .await;
         commands.log.add(command, target, signature, &peer, &result);
         result
     });

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use portolan_core::LogLimit;
 use portolan_steering::SteeringError;
 
-use super::Desk;
+use super::CommandContext;
 use super::request::Signature;
 use crate::api::{AffectedGroup, CommandReport};
 use crate::groups::group_of;
@@ -26,7 +26,7 @@ pub(super) struct Plan {
     action: Box<Action>,
 }
 
-impl Desk {
+impl CommandContext {
     /// Starts a plan that affects all nodes of these groups.
     pub(super) fn new_plan<F>(
         &self,

@@ -6,7 +6,7 @@ use portolan_core::well_known::LISTENER;
 use portolan_core::{LogLimit, Snapshot};
 use portolan_steering::{ConfigId, GroupRollback, Revision, Steering, SteeringError, Until};
 
-use super::Desk;
+use super::CommandContext;
 use super::plan::{Plan, nothing_to_do, problem};
 use super::request::{Arguments, Signature};
 use crate::api::AffectedGroup;
@@ -16,7 +16,7 @@ use crate::reply::Problem;
 /// The number of warnings of each kind.
 const MAX_WARNINGS: usize = 10;
 
-impl Desk {
+impl CommandContext {
     pub(super) fn plan_rollback(&self, arguments: &Arguments) -> Result<Plan, Problem> {
         // Someone else's next change must not end a rollback by surprise.
         let until = arguments.until.unwrap_or(Until::Released);

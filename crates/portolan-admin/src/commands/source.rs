@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan_steering::{GroupStatus, HoldCause};
 use tokio::time::timeout;
 
-use super::Desk;
+use super::CommandContext;
 use super::request::Arguments;
 use crate::diagnoses::DiagnosisKind;
 use crate::reply::Problem;
@@ -14,7 +14,7 @@ use crate::reply::Problem;
 const MAX_READ: Duration = Duration::from_secs(15);
 const MAX_TRANSLATION: Duration = Duration::from_secs(30);
 
-impl Desk {
+impl CommandContext {
     /// Waits until the groups have each change that was in the source before this call. Returns a warning if that takes too long.
     pub(super) async fn read_source(&self) -> Option<String> {
         let mut is_late = false;

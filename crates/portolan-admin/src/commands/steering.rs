@@ -7,7 +7,7 @@ use futures_util::stream::iter;
 use portolan_core::LogLimit;
 use portolan_steering::{ConfigId, FleetStatus, GroupStatus, HoldCause, Steering, SteeringError};
 
-use super::Desk;
+use super::CommandContext;
 use super::plan::{MAX_PARALLEL, Plan, all_succeeded, digest, fingerprint, nothing_to_do, problem};
 use super::request::{Arguments, Command, Signature};
 use super::resumed::Resumed;
@@ -26,7 +26,7 @@ const RELEASED: [HoldCause; 5] = [
     HoldCause::StoreFailed,
 ];
 
-impl Desk {
+impl CommandContext {
     pub(super) fn plan_release(&self, arguments: &Arguments) -> Result<Plan, Problem> {
         let steering = self.steering()?;
         let resumed = &Resumed::by_release(&steering, arguments.group.as_deref());

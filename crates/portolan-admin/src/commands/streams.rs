@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, HashSet};
 
 use portolan_server::{NodeStatus, StreamStatus, TypeStatus};
 
-use super::Desk;
+use super::CommandContext;
 use super::plan::{Plan, nothing_to_do};
 use super::request::{Arguments, Command};
 use crate::api::AffectedGroup;
 use crate::groups::group_of;
 use crate::reply::Problem;
 
-impl Desk {
+impl CommandContext {
     pub(super) fn plan_for_streams(
         &self,
         command: Command,

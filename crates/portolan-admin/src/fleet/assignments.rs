@@ -10,11 +10,11 @@ use crate::diagnoses::{Diagnosis, DiagnosisKind};
 
 /// By group: the assignment of its nodes, and that of single nodes.
 #[derive(Debug, Default)]
-pub(super) struct Assignments<'a>(
+pub(super) struct AssignmentsByGroup<'a>(
     HashMap<&'a str, (AssignmentJson, HashMap<String, AssignmentJson>)>,
 );
 
-impl<'a> Assignments<'a> {
+impl<'a> AssignmentsByGroup<'a> {
     pub(super) fn new(diagnoses: &'a [Diagnosis], steering: &Steering) -> Self {
         let is_steered = |diagnosis: &&Diagnosis| {
             matches!(

@@ -16,7 +16,7 @@ use portolan_core::TypeUrl;
 
 pub use self::edit::LinearEdit;
 pub use self::reader::LinearCacheReader;
-use self::store::Store;
+use self::store::LinearStore;
 pub use self::writer::LinearCacheWriter;
 
 /// This cache has resources of one type, which are the same for all nodes. [`split`](Self::split) returns a writer for your program,
@@ -56,7 +56,7 @@ impl LinearCache {
     /// Returns the writer for publishers and the reader for servers.
     #[must_use]
     pub fn split(self) -> (LinearCacheWriter, LinearCacheReader) {
-        let store = Arc::new(Store::new(self.type_url));
+        let store = Arc::new(LinearStore::new(self.type_url));
         let writer = LinearCacheWriter::new(Arc::clone(&store));
         (writer, LinearCacheReader::new(store))
     }

@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use portolan_core::{Announced, Node, Peer, Source, StreamError, View};
 
-use super::store::Store;
+use super::store::LinearStore;
 use super::view::LinearView;
 
 /// The reader of a [`LinearCache`](super::LinearCache), which implements [`Source`] for servers. Clones share the
@@ -15,11 +15,11 @@ use super::view::LinearView;
 /// change, so that it does not keep old sets in memory.
 #[derive(Clone)]
 pub struct LinearCacheReader {
-    store: Arc<Store>,
+    store: Arc<LinearStore>,
 }
 
 impl LinearCacheReader {
-    pub(super) fn new(store: Arc<Store>) -> Self {
+    pub(super) fn new(store: Arc<LinearStore>) -> Self {
         Self { store }
     }
 }

@@ -17,7 +17,7 @@ use crate::wake_queue::WakeQueue;
 
 /// The state that the writer and the reader share.
 #[derive(Debug)]
-pub(super) struct Store {
+pub(super) struct LinearStore {
     type_url: TypeUrl,
     /// A writer holds this lock while it prepares and publishes the next snapshot. Otherwise, frequent small changes
     /// could starve a replacement of all resources. Streams do not use this lock.
@@ -34,7 +34,7 @@ struct Decoration {
     label: Option<Version>,
 }
 
-impl Store {
+impl LinearStore {
     pub(super) fn new(type_url: TypeUrl) -> Self {
         Self {
             type_url,

@@ -29,13 +29,13 @@ const SLICE: usize = 64;
 ///
 /// Under the lock, there are only map operations and pointer moves. Wakers and destructors run without it.
 #[derive(Debug, Default)]
-pub(super) struct Streams(Mutex<State>);
+pub(super) struct Streams(Mutex<StreamsState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct StreamsState {
     head: Head,
     /// Clients cannot choose the ids, so a fast hash is sufficient.
-    seats: HashMap<ViewId, Seat, FixedState>,
+    entries: HashMap<ViewId, LinearStream, FixedState>,
     /// Streams that are affected by every change.
     broad: Sleepers,
     /// Streams that are affected by changes of their subscribed names.
@@ -51,7 +51,7 @@ struct State {
 }
 
 #[derive(Debug)]
-struct Seat {
+struct LinearStream {
     /// The newest generation when the stream last loaded, or when it was opened.
     seen: Generation,
     waker: Arc<Waker>,
@@ -98,7 +98,7 @@ impl Changed {
 
 impl Streams {
     pub(super) fn len(&self) -> usize {
-        self.state().seats.len()
+        self.state().entries.len()
     }
 
     pub(super) fn head(&self) -> Head {
@@ -131,15 +131,17 @@ impl Streams {
         let seen = state.head.last();
         state.narrow.insert((seen, view), Arc::clone(&waker));
         let broad = false;
-        state.seats.insert(view, Seat { seen, waker, broad });
+        state
+            .entries
+            .insert(view, LinearStream { seen, waker, broad });
     }
 
     pub(super) fn leave(&self, view: ViewId) {
         let mut state = self.state();
         let waker = state.remove_sleeper(view);
-        let seat = state.seats.remove(&view);
+        let entry = state.entries.remove(&view);
         drop(state);
-        drop((waker, seat));
+        drop((waker, entry));
     }
 
     /// Returns the newest publication, and marks the stream as up to date. Both happen under one lock, so that no later
@@ -147,9 +149,13 @@ impl Streams {
     pub(super) fn load(&self, view: ViewId) -> Option<Arc<Publication>> {
         let mut state = self.state();
         let last = state.head.last();
-        if state.seats.get(&view).is_some_and(|seat| seat.seen != last) {
+        if state
+            .entries
+            .get(&view)
+            .is_some_and(|entry| entry.seen != last)
+        {
             state.remove_sleeper(view);
-            state.add_sleeper(view, |seat| seat.seen = last);
+            state.add_sleeper(view, |entry| entry.seen = last);
         }
         state.head.publication().cloned()
     }
@@ -176,9 +182,9 @@ impl Streams {
     pub(super) fn set_broad(&self, view: ViewId, broad: bool) {
         let mut state = self.state();
         if state.remove_sleeper(view).is_some() {
-            state.add_sleeper(view, |seat| seat.broad = broad);
-        } else if let Some(seat) = state.seats.get_mut(&view) {
-            seat.broad = broad;
+            state.add_sleeper(view, |entry| entry.broad = broad);
+        } else if let Some(entry) = state.entries.get_mut(&view) {
+            entry.broad = broad;
         }
     }
 
@@ -187,7 +193,10 @@ impl Streams {
     pub(super) fn catch_up(&self, view: ViewId) {
         let mut state = self.state();
         let last = state.head.last();
-        let is_behind = state.seats.get(&view).is_some_and(|seat| seat.seen < last);
+        let is_behind = state
+            .entries
+            .get(&view)
+            .is_some_and(|entry| entry.seen < last);
         let waker = if is_behind && state.head.publication().is_some() {
             state.remove_sleeper(view)
         } else {
@@ -202,7 +211,7 @@ impl Streams {
     #[cfg(test)]
     pub(super) fn is_vacant(&self) -> bool {
         let state = self.state();
-        state.seats.is_empty()
+        state.entries.is_empty()
             && state.broad.is_empty()
             && state.narrow.is_empty()
             && state.watched.is_empty()
@@ -213,7 +222,7 @@ impl Streams {
         self.state().watched.is_empty()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, StreamsState> {
         lock(&self.0)
     }
 }
@@ -232,7 +241,7 @@ impl Audience for Streams {
     }
 }
 
-impl State {
+impl StreamsState {
     /// Records the changes of the newest publication.
     fn note(&mut self, changed: &Changed, last: Generation) {
         match changed {
@@ -247,7 +256,7 @@ impl State {
                 self.behind.changes += identifiers.len();
             }
         }
-        if self.behind.changes >= MAX_BEHIND.max(self.seats.len()) {
+        if self.behind.changes >= MAX_BEHIND.max(self.entries.len()) {
             self.floor = self.floor.max(self.behind.mark);
             self.behind = Behind::since(last);
         }
@@ -275,9 +284,9 @@ impl State {
                 }
                 Kind::Watching if self.watched.has_queued() => {
                     let (view, changed) = self.watched.visit()?;
-                    let seat = self.seats.get(&view)?;
-                    return if seat.seen < changed {
-                        self.narrow.remove((seat.seen, view))
+                    let entry = self.entries.get(&view)?;
+                    return if entry.seen < changed {
+                        self.narrow.remove((entry.seen, view))
                     } else {
                         None
                     };
@@ -290,21 +299,21 @@ impl State {
 
     /// Removes a stream from the ones to wake, unless it was already woken since it last loaded.
     fn remove_sleeper(&mut self, view: ViewId) -> Option<Arc<Waker>> {
-        let seat = self.seats.get(&view)?;
-        let key = (seat.seen, view);
-        let broad = seat.broad;
+        let entry = self.entries.get(&view)?;
+        let key = (entry.seen, view);
+        let broad = entry.broad;
         self.sleepers(broad).remove(key)
     }
 
-    /// Changes the seat of a stream, and adds the stream to the ones to wake.
-    fn add_sleeper(&mut self, view: ViewId, change: impl FnOnce(&mut Seat)) {
-        let Some(seat) = self.seats.get_mut(&view) else {
+    /// Changes the entry of a stream, and adds the stream to the ones to wake.
+    fn add_sleeper(&mut self, view: ViewId, change: impl FnOnce(&mut LinearStream)) {
+        let Some(entry) = self.entries.get_mut(&view) else {
             return;
         };
-        change(seat);
-        let key = (seat.seen, view);
-        let broad = seat.broad;
-        let waker = Arc::clone(&seat.waker);
+        change(entry);
+        let key = (entry.seen, view);
+        let broad = entry.broad;
+        let waker = Arc::clone(&entry.waker);
         self.sleepers(broad).insert(key, waker);
     }
 

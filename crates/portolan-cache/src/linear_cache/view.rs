@@ -4,18 +4,18 @@ use std::task::Waker;
 
 use portolan_core::{Publication, SubscriptionChange, View, ViewId};
 
-use super::store::Store;
+use super::store::LinearStore;
 use crate::subscription::{Subscription, Watch};
 
 /// A stream's view of the cache. Dropping it removes the stream.
 pub(super) struct LinearView {
-    store: Arc<Store>,
+    store: Arc<LinearStore>,
     view: ViewId,
     subscription: Subscription,
 }
 
 impl LinearView {
-    pub(super) fn open(store: Arc<Store>, waker: Waker) -> Self {
+    pub(super) fn open(store: Arc<LinearStore>, waker: Waker) -> Self {
         Self {
             view: store.join(waker),
             store,

@@ -8,12 +8,12 @@ use portolan_core::{Generation, Name, ViewId};
 /// A name remains here while a stream watches it or while it is queued.
 #[derive(Debug, Default)]
 pub(super) struct Watched {
-    names: HashMap<Name, Watchers>,
+    names: HashMap<Name, NameWatchers>,
     queue: VecDeque<Name>,
 }
 
 #[derive(Debug, Default)]
-struct Watchers {
+struct NameWatchers {
     views: BTreeSet<ViewId>,
     /// The publication that last changed the name.
     changed: Generation,

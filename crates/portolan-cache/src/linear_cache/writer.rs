@@ -7,7 +7,7 @@ use portolan_core::{
 };
 
 use super::edit::LinearEdit;
-use super::store::Store;
+use super::store::LinearStore;
 
 /// The writer of a [`LinearCache`](super::LinearCache). Clones share the cache and can write from any thread.
 /// Concurrent writes are applied one after another, and never wait for streams.
@@ -17,11 +17,11 @@ use super::store::Store;
 /// [`replace_all`](Self::replace_all) or [`batch`](Self::batch).
 #[derive(Clone)]
 pub struct LinearCacheWriter {
-    store: Arc<Store>,
+    store: Arc<LinearStore>,
 }
 
 impl LinearCacheWriter {
-    pub(super) fn new(store: Arc<Store>) -> Self {
+    pub(super) fn new(store: Arc<LinearStore>) -> Self {
         Self { store }
     }
 
@@ -142,7 +142,7 @@ impl LinearCacheWriter {
     }
 
     #[cfg(test)]
-    pub(super) fn store(&self) -> &Store {
+    pub(super) fn store(&self) -> &LinearStore {
         &self.store
     }
 }

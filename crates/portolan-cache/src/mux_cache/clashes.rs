@@ -74,7 +74,7 @@ impl ClashSet {
 }
 
 /// The clashes that affect a stream, by type, sorted.
-pub(super) type Shown = [(TypeUrl, Arc<ClashSet>)];
+pub(super) type StreamClashes = [(TypeUrl, Arc<ClashSet>)];
 
 /// The current clashes and their observers.
 #[derive(Debug)]
@@ -82,22 +82,22 @@ pub(super) struct Clashes {
     observers: Vec<Arc<dyn ClashObserver>>,
     /// The names of the cache's parts.
     parts: Box<[Box<str>]>,
-    state: Mutex<State>,
+    state: Mutex<ClashesState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    entries: HashMap<Key, Entry>,
+struct ClashesState {
+    entries: HashMap<ClashKey, ClashEntry>,
     /// Clashes that may have to be reported.
-    queue: VecDeque<Key>,
+    queue: VecDeque<ClashKey>,
     /// Whether a task is reporting changes.
     reporting: bool,
 }
 
-type Key = (TypeUrl, Name, Sides);
+type ClashKey = (TypeUrl, Name, Sides);
 
 #[derive(Debug, Default)]
-struct Entry {
+struct ClashEntry {
     /// Number of clash sets with this clash that affect a stream.
     sets: usize,
     reported: bool,
@@ -115,7 +115,7 @@ impl Clashes {
 
     /// Updates the clashes that affect a stream. Costs O(types), and additionally O(clashes) if a clash set starts or
     /// stops affecting streams.
-    pub(super) fn change(&self, before: &Shown, after: &Shown) {
+    pub(super) fn change(&self, before: &StreamClashes, after: &StreamClashes) {
         let same = before.len() == after.len()
             && before
                 .iter()
@@ -145,14 +145,14 @@ impl Clashes {
     }
 
     /// The next change to report. If there is none, the caller stops reporting.
-    fn next(&self) -> Option<(Key, bool)> {
+    fn next(&self) -> Option<(ClashKey, bool)> {
         let mut state = lock(&self.state);
         let next = state.next();
         state.reporting = next.is_some();
         next
     }
 
-    fn report(&self, (type_url, name, sides): &Key, begins: bool) {
+    fn report(&self, (type_url, name, sides): &ClashKey, begins: bool) {
         let clash = Clash {
             type_url,
             name,
@@ -171,7 +171,7 @@ impl Clashes {
     }
 }
 
-impl State {
+impl ClashesState {
     fn show(&mut self, url: &TypeUrl, set: &ClashSet) {
         if set.shown.fetch_add(1, Ordering::Relaxed) == 0 {
             self.count(url, set, |sets| *sets += 1);
@@ -196,7 +196,7 @@ impl State {
         }
     }
 
-    fn next(&mut self) -> Option<(Key, bool)> {
+    fn next(&mut self) -> Option<(ClashKey, bool)> {
         loop {
             let key = self.queue.pop_front()?;
             let entry = self.entries.get_mut(&key)?;

@@ -28,7 +28,7 @@ impl Composite {
         unions: &Unions,
         previous: Option<&Self>,
     ) -> Self {
-        let mut making = Making {
+        let mut builder = CompositeBuilder {
             snapshot: match previous {
                 Some(previous) => Snapshot::builder_from(&previous.snapshot),
                 None => Snapshot::builder(),
@@ -52,21 +52,21 @@ impl Composite {
                 .collect::<Option<Vec<_>>>()
                 .filter(|sets| !sets.is_empty())
             else {
-                making.leave_out(url);
+                builder.leave_out(url);
                 continue;
             };
             if let Some(label) = label(values, parts, url) {
-                making.snapshot.set_label(url.clone(), label);
+                builder.snapshot.set_label(url.clone(), label);
             }
             match <[_; 1]>::try_from(sets) {
-                Ok([set]) => making.put(url, set),
+                Ok([set]) => builder.put(url, set),
                 Err(sets) => {
                     let previous = previous.and_then(|previous| previous.merged.get(url));
-                    making.merge(url, unions.get(url, parts).merge(sets, previous));
+                    builder.merge(url, unions.get(url, parts).merge(sets, previous));
                 }
             }
         }
-        making.finish()
+        builder.finish()
     }
 
     pub(super) fn snapshot(&self) -> &Snapshot {
@@ -98,13 +98,13 @@ fn label<'a>(values: &'a Values, parts: &[usize], url: &TypeUrl) -> Option<&'a V
     labels.all(|label| label == Some(first)).then_some(first)
 }
 
-struct Making {
+struct CompositeBuilder {
     snapshot: SnapshotBuilder,
     coverage: Coverage,
     merged: BTreeMap<TypeUrl, Arc<Merged>>,
 }
 
-impl Making {
+impl CompositeBuilder {
     fn leave_out(&mut self, url: &TypeUrl) {
         let coverage = std::mem::take(&mut self.coverage);
         self.coverage = coverage.without(url);

@@ -13,12 +13,12 @@ const SOME: usize = 32;
 /// stream can use them after all others ended.
 #[derive(Debug)]
 pub(super) struct Memo<K, V> {
-    inner: Mutex<Inner<K, V>>,
+    inner: Mutex<MemoState<K, V>>,
     kept: usize,
 }
 
 #[derive(Debug)]
-struct Inner<K, V> {
+struct MemoState<K, V> {
     known: HashMap<K, Weak<V>>,
     /// The last requested values, newest first.
     recent: VecDeque<Arc<V>>,
@@ -29,7 +29,7 @@ struct Inner<K, V> {
 impl<K: Clone + Eq + Hash, V> Memo<K, V> {
     /// Creates a memo that keeps the last `kept` values.
     pub(super) fn keeping(kept: usize) -> Self {
-        let inner = Inner {
+        let inner = MemoState {
             known: HashMap::new(),
             recent: VecDeque::new(),
             limit: SOME,
@@ -77,7 +77,7 @@ impl<K: Clone + Eq + Hash, V> Memo<K, V> {
     }
 }
 
-impl<K: Eq + Hash, V> Inner<K, V> {
+impl<K: Eq + Hash, V> MemoState<K, V> {
     /// Moves a value to the front of the recent ones. Returns the value that was displaced, so that the caller can drop
     /// it without a lock.
     fn touch(&mut self, value: &Arc<V>, kept: usize) -> Option<Arc<V>> {

@@ -12,18 +12,18 @@ use crate::contain::{MUX_PART, WAKER};
 /// Each part gets a waker from this type instead of the announcer's own. Parts without outdated streams therefore do
 /// not use the budget, and a part has at most one waker, regardless of how often announcers register.
 #[derive(Debug)]
-pub(super) struct PartQueue(Mutex<State>);
+pub(super) struct PartQueue(Mutex<PartQueueState>);
 
 #[derive(Debug)]
-struct State {
-    parts: Vec<Place>,
+struct PartQueueState {
+    parts: Vec<PartState>,
     /// The next part to process.
     first: usize,
     waiting: Vec<Waker>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct PartState {
     /// Whether the part may have outdated streams.
     is_outdated: bool,
     /// Whether the part has a waker that was not woken yet.
@@ -39,11 +39,11 @@ struct PartWaker {
 
 impl PartQueue {
     pub(super) fn of(parts: usize) -> Self {
-        let place = Place {
+        let place = PartState {
             is_outdated: true,
             has_waker: false,
         };
-        Self(Mutex::new(State {
+        Self(Mutex::new(PartQueueState {
             parts: vec![place; parts],
             first: 0,
             waiting: Vec::new(),
@@ -134,7 +134,7 @@ impl PartQueue {
 
     fn mark_outdated(&self, part: usize) {
         let mut state = lock(&self.0);
-        state.parts[part] = Place {
+        state.parts[part] = PartState {
             is_outdated: true,
             has_waker: false,
         };

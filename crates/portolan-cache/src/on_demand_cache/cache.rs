@@ -6,7 +6,7 @@ use portolan_core::{NodeHash, Snapshot, TypeUrl};
 use super::limits::OnDemandLimits;
 use super::reader::OnDemandCacheReader;
 use super::resolutions::Resolutions;
-use super::store::Store;
+use super::store::OnDemandStore;
 use super::writer::OnDemandCacheWriter;
 use crate::SnapshotCache;
 
@@ -105,7 +105,12 @@ impl<H: NodeHash> OnDemandCache<H> {
         Resolutions<H::Key>,
     ) {
         let (published, reader) = self.snapshots.split();
-        let store = Arc::new(Store::new(published, self.types, self.base, self.limits));
+        let store = Arc::new(OnDemandStore::new(
+            published,
+            self.types,
+            self.base,
+            self.limits,
+        ));
         let reader = OnDemandCacheReader::new(reader, Arc::clone(&store));
         let writer = OnDemandCacheWriter::new(Arc::clone(&store));
         (writer, reader, Resolutions::new(store))

@@ -6,15 +6,15 @@ use super::step::Ticket;
 /// stream removes all its names at once while others wait for the lock.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    by_place: BTreeMap<Place, Ticket>,
-    places: BTreeMap<Ticket, Place>,
+    by_place: BTreeMap<QueuePosition, Ticket>,
+    places: BTreeMap<Ticket, QueuePosition>,
     given: u64,
     /// The round of the last popped ticket.
     round: u64,
 }
 
 /// A round, and the number of the insertion.
-type Place = (u64, u64);
+type QueuePosition = (u64, u64);
 
 impl Queue {
     /// Appends a ticket to a round, or to the current one if that round is over. Returns the next round. Groups that append

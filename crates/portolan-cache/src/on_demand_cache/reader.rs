@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use portolan_core::{Announced, Node, NodeHash, Peer, Source, StreamError, View};
 
-use super::store::Store;
+use super::store::OnDemandStore;
 use super::view::OnDemandView;
 use crate::SnapshotCacheReader;
 
@@ -12,11 +12,14 @@ use crate::SnapshotCacheReader;
 /// cache.
 pub struct OnDemandCacheReader<H: NodeHash> {
     snapshots: SnapshotCacheReader<H>,
-    store: Arc<Store<H::Key>>,
+    store: Arc<OnDemandStore<H::Key>>,
 }
 
 impl<H: NodeHash> OnDemandCacheReader<H> {
-    pub(super) fn new(snapshots: SnapshotCacheReader<H>, store: Arc<Store<H::Key>>) -> Self {
+    pub(super) fn new(
+        snapshots: SnapshotCacheReader<H>,
+        store: Arc<OnDemandStore<H::Key>>,
+    ) -> Self {
         Self { snapshots, store }
     }
 }

@@ -7,7 +7,7 @@ use portolan_core::GroupKey;
 
 use super::resolution::Resolution;
 use super::step::{Step, Ticket};
-use super::store::Store;
+use super::store::OnDemandStore;
 
 /// The names of an [`OnDemandCache`](super::OnDemandCache) that have to be resolved. No name is resolved until you call
 /// [`run`](Self::run) with a [`Resolver`](super::Resolver).
@@ -17,12 +17,12 @@ use super::store::Store;
 // 2. Call `next` and execute the step, until the result is `None`.
 // 3. Wait until the waker is woken, the time of `deadline` is reached, or a resolution completes. Pass its result to `answer`.
 pub struct Resolutions<K: GroupKey> {
-    pub(super) store: Arc<Store<K>>,
+    pub(super) store: Arc<OnDemandStore<K>>,
     _log: LogDrop,
 }
 
 impl<K: GroupKey> Resolutions<K> {
-    pub(super) fn new(store: Arc<Store<K>>) -> Self {
+    pub(super) fn new(store: Arc<OnDemandStore<K>>) -> Self {
         Self {
             store,
             _log: LogDrop,

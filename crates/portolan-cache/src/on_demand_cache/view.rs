@@ -8,11 +8,11 @@ use portolan_core::{
     SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
-use super::store::Store;
+use super::store::OnDemandStore;
 
 /// A stream's view of its group. Dropping it removes its subscriptions.
 pub(super) struct OnDemandView<K: GroupKey> {
-    store: Arc<Store<K>>,
+    store: Arc<OnDemandStore<K>>,
     group: K,
     snapshots: Box<dyn View>,
     /// The subscribed names of types that are resolved.
@@ -20,7 +20,7 @@ pub(super) struct OnDemandView<K: GroupKey> {
 }
 
 impl<K: GroupKey> OnDemandView<K> {
-    pub(super) fn new(store: Arc<Store<K>>, group: K, snapshots: Box<dyn View>) -> Self {
+    pub(super) fn new(store: Arc<OnDemandStore<K>>, group: K, snapshots: Box<dyn View>) -> Self {
         store.joined(&group);
         Self {
             store,

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use portolan_core::{GroupKey, Published, Snapshot, SnapshotWriter};
 
 use super::resolution::{RequestedName, Resolution};
-use super::store::Store;
+use super::store::OnDemandStore;
 
 /// The writer of an [`OnDemandCache`](super::OnDemandCache). It sets the base of each group, and can change the results
 /// for requested names. Clones share the cache and can write from any thread.
 pub struct OnDemandCacheWriter<K: GroupKey> {
-    store: Arc<Store<K>>,
+    store: Arc<OnDemandStore<K>>,
 }
 
 impl<K: GroupKey> OnDemandCacheWriter<K> {
-    pub(super) fn new(store: Arc<Store<K>>) -> Self {
+    pub(super) fn new(store: Arc<OnDemandStore<K>>) -> Self {
         Self { store }
     }
 

@@ -12,7 +12,7 @@ use super::changes::Changes;
 use super::lifecycle::{Event, Lifecycle};
 use super::publications::{PastPublication, Publications, Stored};
 use super::subscribers::Slot;
-use super::wake_order::Seats;
+use super::wake_order::StreamTable;
 use crate::contain::WAKER;
 use crate::head::Head;
 use crate::wake_queue::Audience;
@@ -30,14 +30,14 @@ const MAX_NAMED: usize = 1_024;
 pub(super) struct Group<K> {
     key: K,
     name: Arc<str>,
-    state: Mutex<State>,
+    state: Mutex<GroupState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct GroupState {
     head: Head,
     publications: Publications,
-    seats: Seats,
+    table: StreamTable,
     /// Whether the next publication wakes all streams.
     wakes_all: bool,
     /// The last result of [`Group::newly_announced`].
@@ -69,10 +69,10 @@ impl<K: GroupKey> Group<K> {
         Self {
             name,
             key,
-            state: Mutex::new(State {
+            state: Mutex::new(GroupState {
                 head: Head::starting_after(last).with_history(stored.sets),
                 publications: Publications::bounded(stored.publications),
-                ..State::default()
+                ..GroupState::default()
             }),
         }
     }
@@ -87,11 +87,11 @@ impl<K: GroupKey> Group<K> {
 
     pub(super) fn is_in_use(&self) -> bool {
         let state = self.state();
-        state.seats.len() > 0 || state.head.publication().is_some()
+        state.table.len() > 0 || state.head.publication().is_some()
     }
 
     pub(super) fn streams(&self) -> usize {
-        self.state().seats.len()
+        self.state().table.len()
     }
 
     pub(super) fn publication(&self) -> Option<Arc<Publication>> {
@@ -145,7 +145,7 @@ impl<K: GroupKey> Group<K> {
     /// queue the group for the announcer.
     pub(super) fn replace(&self, seen: &Head, next: Head) -> Option<bool> {
         // A stream that becomes narrow in the meantime is woken as by a change of everything.
-        let narrow = self.state().seats.narrow_len();
+        let narrow = self.state().table.narrow_len();
         let changes = match (seen.publication(), next.publication()) {
             (Some(old), Some(new)) if narrow > 0 && seen.last() != next.last() => {
                 Changes::between(old, new, narrow.max(MAX_NAMED))
@@ -157,7 +157,7 @@ impl<K: GroupKey> Group<K> {
             return None;
         }
         let old = mem::replace(&mut state.head, next);
-        let State {
+        let GroupState {
             head, publications, ..
         } = &mut *state;
         let dropped = match head.publication() {
@@ -166,7 +166,7 @@ impl<K: GroupKey> Group<K> {
         };
         let unused = state.note_change(&old, &changes);
         // The sinks learn from the announcer that a publication affects no stream.
-        let has_news = state.seats.narrow_len() > 0 && old.last() != state.head.last();
+        let has_news = state.table.narrow_len() > 0 && old.last() != state.head.last();
         let enqueue = !state.queued && (has_news || state.has_outdated());
         state.queued |= enqueue;
         drop(state);
@@ -180,7 +180,7 @@ impl<K: GroupKey> Group<K> {
         let cleared = state.head.cleared();
         let old = mem::replace(&mut state.head, cleared);
         let publications = state.publications.cleared();
-        let unused = state.seats.subscribers.take_publications();
+        let unused = state.table.subscribers.take_publications();
         drop(state);
         drop((old, publications, unused));
     }
@@ -202,8 +202,8 @@ impl<K: GroupKey> Group<K> {
             return None;
         }
         let last = state.head.last();
-        let slot = state.seats.join(view, Arc::clone(waker), last);
-        if let (1, Some((node, peer))) = (state.seats.len(), node) {
+        let slot = state.table.join(view, Arc::clone(waker), last);
+        if let (1, Some((node, peer))) = (state.table.len(), node) {
             state.lifecycle.begin(Arc::clone(node), peer.clone());
         }
         Some(Place { view, slot })
@@ -212,22 +212,22 @@ impl<K: GroupKey> Group<K> {
     /// Removes a stream that has no subscriptions.
     pub(super) fn leave(&self, place: &Place) {
         let mut state = self.state();
-        let seat = state.seats.leave(place.slot);
-        let ended = if state.seats.len() == 0 {
+        let entry = state.table.leave(place.slot);
+        let ended = if state.table.len() == 0 {
             Some(state.lifecycle.end())
         } else {
             None
         };
         drop(state);
-        drop((seat, ended));
+        drop((entry, ended));
     }
 
     /// Returns the newest publication, and marks the stream as up to date. Both happen under one lock, so that no later
     /// publication is missed.
     pub(super) fn load(&self, place: &Place) -> Loaded {
-        let State { head, seats, .. } = &mut *self.state();
+        let GroupState { head, table, .. } = &mut *self.state();
         Loaded {
-            skipped: seats.load(place.slot, head.publication(), head.last()),
+            skipped: table.load(place.slot, head.publication(), head.last()),
             publication: head.publication().cloned(),
         }
     }
@@ -236,29 +236,31 @@ impl<K: GroupKey> Group<K> {
     pub(super) fn end_turn(
         &self,
         place: &Place,
-        is_narrow: bool,
+        wakes_by_name: bool,
         settlement: Option<Settlement>,
     ) -> bool {
         let mut state = self.state();
         if let Some(settlement) = settlement {
-            state.seats.settle(place.slot, settlement);
+            state.table.settle(place.slot, settlement);
         }
         let last = state.head.last();
-        let waker = state.seats.set_narrow(place.slot, is_narrow, last);
-        let is_narrow = state.seats.is_narrow(place.slot);
+        let waker = state
+            .table
+            .set_wakes_by_name(place.slot, wakes_by_name, last);
+        let wakes_by_name = state.table.wakes_by_name(place.slot);
         drop(state);
         wake(waker);
-        is_narrow
+        wakes_by_name
     }
 
     pub(super) fn settle(&self, place: &Place, settlement: Settlement) {
-        self.state().seats.settle(place.slot, settlement);
+        self.state().table.settle(place.slot, settlement);
     }
 
     /// See [`Standing::settled`](portolan_core::Standing::settled).
     pub(super) fn settled(&self, place: &Place) -> Option<(Generation, Settlement)> {
-        let State { head, seats, .. } = &*self.state();
-        seats.settled((place.slot, place.view), head.publication())
+        let GroupState { head, table, .. } = &*self.state();
+        table.settled((place.slot, place.view), head.publication())
     }
 
     /// Wakes a narrow stream when one of these names changes. `None` stands for the whole type.
@@ -271,11 +273,11 @@ impl<K: GroupKey> Group<K> {
         let mut names = names.peekable();
         let mut waker = None;
         while names.peek().is_some() {
-            let State { head, seats, .. } = &mut *self.state();
+            let GroupState { head, table, .. } = &mut *self.state();
             for name in names.by_ref().take(SLICE) {
-                seats.subscribers.add(url, name, place.slot);
+                table.subscribers.add(url, name, place.slot);
             }
-            waker = seats.catch_up(place.slot, head.publication()).or(waker);
+            waker = table.catch_up(place.slot, head.publication()).or(waker);
         }
         wake(waker);
     }
@@ -288,7 +290,7 @@ impl<K: GroupKey> Group<K> {
     ) {
         let mut names = names.peekable();
         while names.peek().is_some() {
-            let subscribers = &mut self.state().seats.subscribers;
+            let subscribers = &mut self.state().table.subscribers;
             for name in names.by_ref().take(SLICE) {
                 subscribers.remove(url, name, place.slot);
             }
@@ -298,14 +300,14 @@ impl<K: GroupKey> Group<K> {
     /// The newest publication for which all affected streams were woken, unless this call has already returned it.
     pub(super) fn newly_announced(&self) -> Option<Generation> {
         let mut state = self.state();
-        let announced = state.seats.subscribers.announced(state.head.publication());
+        let announced = state.table.subscribers.announced(state.head.publication());
         let announced = announced?.generation();
         (mem::replace(&mut state.reported, announced) != announced).then_some(announced)
     }
 
     #[cfg(test)]
     pub(super) fn has_subscribers(&self) -> bool {
-        !self.state().seats.subscribers.is_empty()
+        !self.state().table.subscribers.is_empty()
     }
 
     /// Earlier sets of a type, newest first.
@@ -327,14 +329,14 @@ impl<K: GroupKey> Group<K> {
     /// the same key could be reported before the end of this one.
     pub(super) fn retire_if_vacant(&self) -> bool {
         let mut state = self.state();
-        let vacant = state.seats.len() == 0
+        let vacant = state.table.len() == 0
             && state.head.publication().is_none()
             && state.lifecycle.is_settled();
         state.retired |= vacant;
         vacant
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, GroupState> {
         lock(&self.state)
     }
 }
@@ -344,14 +346,14 @@ impl<K: GroupKey> Audience for Group<K> {
         // Declared first, so that it is dropped after the lock.
         let mut unused = Vec::new();
         let mut state = self.state();
-        let State { head, seats, .. } = &mut *state;
+        let GroupState { head, table, .. } = &mut *state;
         if let Some(current) = head.publication() {
             // Not each step yields a stream.
             for _ in 0..4 * limit {
-                if wakers.len() >= limit || !seats.has_outdated(head.last()) {
+                if wakers.len() >= limit || !table.has_outdated(head.last()) {
                     break;
                 }
-                wakers.extend(seats.next_outdated(current, &mut unused));
+                wakers.extend(table.next_outdated(current, &mut unused));
             }
         }
         state.queued = state.has_outdated();
@@ -359,16 +361,16 @@ impl<K: GroupKey> Audience for Group<K> {
     }
 }
 
-impl State {
+impl GroupState {
     /// Whether a stream may have to be woken. Without data, this is never the case.
     fn has_outdated(&self) -> bool {
-        self.head.publication().is_some() && self.seats.has_outdated(self.head.last())
+        self.head.publication().is_some() && self.table.has_outdated(self.head.last())
     }
 
-    /// Passes the step from the head `old` to the seats. Returns publications to drop without the lock.
+    /// Passes the step from the head `old` to the stream table. Returns publications to drop without the lock.
     fn note_change(&mut self, old: &Head, changes: &Changes) -> Vec<Arc<Publication>> {
         if self.head.publication().is_none() {
-            return self.seats.subscribers.take_publications();
+            return self.table.subscribers.take_publications();
         }
         if old.last() != self.head.last() {
             let changes = if mem::take(&mut self.wakes_all) {
@@ -376,7 +378,7 @@ impl State {
             } else {
                 changes
             };
-            self.seats
+            self.table
                 .publish(changes, old.publication(), self.head.last());
         }
         Vec::new()

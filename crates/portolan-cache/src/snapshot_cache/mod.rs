@@ -25,7 +25,7 @@ use self::groups::Groups;
 pub use self::publications::PastPublication;
 use self::publications::{Kept, Stored};
 pub use self::reader::SnapshotCacheReader;
-use self::store::Store;
+use self::store::SnapshotStore;
 pub use self::writer::SnapshotCacheWriter;
 
 /// This cache has one snapshot for each node group. [`split`](Self::split) returns a writer for your program, and a reader for the server.
@@ -165,7 +165,7 @@ impl<H: NodeHash> SnapshotCache<H> {
     pub fn split(self) -> (SnapshotCacheWriter<H::Key>, SnapshotCacheReader<H>) {
         let mut sinks = self.delivery_sinks.iter();
         let is_selective = self.is_selective && !sinks.any(|sink| sink.needs_every_settlement());
-        let store = Arc::new(Store::new(
+        let store = Arc::new(SnapshotStore::new(
             self.delivery_sinks,
             self.observers,
             Groups::new(self.stored, self.group_name),

@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use portolan_core::{Announced, Node, NodeHash, Peer, Source, StreamError, StreamErrorKind, View};
 
-use super::store::Store;
+use super::store::SnapshotStore;
 use super::view::GroupView;
 
 /// The maximum length of the name of a group that a client creates, in bytes. The cache, the status and the stores each keep the name
@@ -15,12 +15,16 @@ const MAX_GROUP_NAME: usize = 16 * 1024;
 /// cache.
 pub struct SnapshotCacheReader<H: NodeHash> {
     node_hash: Arc<H>,
-    store: Arc<Store<H::Key>>,
+    store: Arc<SnapshotStore<H::Key>>,
     max_groups: Option<usize>,
 }
 
 impl<H: NodeHash> SnapshotCacheReader<H> {
-    pub(super) fn new(node_hash: H, store: Arc<Store<H::Key>>, max_groups: Option<usize>) -> Self {
+    pub(super) fn new(
+        node_hash: H,
+        store: Arc<SnapshotStore<H::Key>>,
+        max_groups: Option<usize>,
+    ) -> Self {
         Self {
             node_hash: Arc::new(node_hash),
             store,

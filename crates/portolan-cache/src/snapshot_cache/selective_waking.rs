@@ -4,28 +4,28 @@
 //!
 //! | event | `phase` afterwards | effect |
 //! |---|---|---|
-//! | a steady turn ends on 4 | `Resting` | the seat becomes narrow, so 5 and 6 do not wake the stream |
+//! | a steady turn ends on 4 | `Resting` | the entry becomes narrow, so 5 and 6 do not wake the stream |
 //! | the stream loads 7 | `Working`, with 6 as skipped | |
 //! | the session takes the skipped publication | `Working` | it compares 7 with 6, and not with 4 |
-//! | a steady turn ends on 7 | `Resting` | the seat gets the settlement, if the client has answered |
+//! | a steady turn ends on 7 | `Resting` | the entry gets the settlement, if the client has answered |
 //! | the stream settles on 7 | `Resting` | the sinks learn that 5 and 6 did not affect the stream |
 //!
-//! A turn that is not steady ends in `Working`, and makes the seat broad. A transition can depend on any publication.
+//! A turn that is not steady ends in `Working`, and makes the entry broad. A transition can depend on any publication.
 
 use std::sync::Arc;
 
 use portolan_core::{Generation, GroupKey, Publication, Settlement, Snapshot, SubscriptionChange};
 
 use super::group::{Group, Place};
-use super::view_subscriptions::Interests;
+use super::view_subscriptions::StreamSubscriptions;
 
 #[derive(Debug, Default)]
 pub(super) struct SelectiveWaking {
     phase: Phase,
-    subscriptions: Interests,
-    /// A copy of the kind of the [seat](super::wake_order::Seats), which only this view changes. A resting stream can have a broad
-    /// seat, because the group keeps it broad if a newer publication has arrived during the turn.
-    is_seat_narrow: bool,
+    subscriptions: StreamSubscriptions,
+    /// A copy of the kind of the [entry](super::wake_order::StreamTable), which only this view changes. A resting stream can have a broad
+    /// entry, because the group keeps it broad if a newer publication has arrived during the turn.
+    wakes_by_name: bool,
     /// The last settlement that the sinks have.
     reported: Option<Generation>,
     /// The last publication after `reported` that did not affect the stream. The sinks get it before the next settlement.
@@ -85,8 +85,8 @@ impl SelectiveWaking {
         self.subscriptions.review((group, place), loaded);
         self.phase = Phase::Resting;
         // All streams of a group share its lock, so a turn that changes nothing does not take it.
-        if !self.is_seat_narrow {
-            self.is_seat_narrow = group.end_turn(place, true, settlement);
+        if !self.wakes_by_name {
+            self.wakes_by_name = group.end_turn(place, true, settlement);
         } else if let Some(settlement) = settlement {
             group.settle(place, settlement);
         }
@@ -94,8 +94,8 @@ impl SelectiveWaking {
 
     pub(super) fn unsteady_turn_ended<K: GroupKey>(&mut self, group: &Group<K>, place: &Place) {
         self.phase = Phase::Working { skipped: None };
-        if self.is_seat_narrow {
-            self.is_seat_narrow = group.end_turn(place, false, None);
+        if self.wakes_by_name {
+            self.wakes_by_name = group.end_turn(place, false, None);
         }
     }
 
@@ -116,7 +116,7 @@ impl SelectiveWaking {
         (through <= settled).then_some(through)
     }
 
-    /// Removes the stream from the group's subscribers, which must happen before it leaves its seat.
+    /// Removes the stream from the group's subscribers, which must happen before it leaves its entry.
     pub(super) fn close<K: GroupKey>(&mut self, group: &Group<K>, place: &Place) {
         self.subscriptions.clear(group, place);
     }

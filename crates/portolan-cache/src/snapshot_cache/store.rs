@@ -16,7 +16,7 @@ use crate::wake_queue::WakeQueue;
 
 /// The state that the writer and the reader share.
 #[derive(Debug)]
-pub(super) struct Store<K: GroupKey> {
+pub(super) struct SnapshotStore<K: GroupKey> {
     groups: Groups<K>,
     wake_queue: WakeQueue<Group<K>>,
     streams: AtomicUsize,
@@ -28,7 +28,7 @@ pub(super) struct Store<K: GroupKey> {
     is_selective: bool,
 }
 
-impl<K: GroupKey> Store<K> {
+impl<K: GroupKey> SnapshotStore<K> {
     pub(super) fn new(
         delivery_sinks: Vec<Arc<dyn DeliverySink<K>>>,
         observers: Vec<Arc<dyn GroupObserver<K>>>,

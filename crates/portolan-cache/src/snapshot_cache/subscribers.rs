@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portolan_core::{Generation, Name, Publication, TypeUrl};
 
-/// The index of a seat. A later stream can get the same one.
+/// The index of an entry. A later stream can get the same one.
 pub(super) type Slot = usize;
 
 /// The streams of a group by their subscriptions, and the changes whose streams are not woken yet.

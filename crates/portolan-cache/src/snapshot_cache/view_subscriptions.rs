@@ -8,14 +8,14 @@ const FEW: usize = 32;
 
 /// The subscriptions of one stream. It keeps its entries among the group's subscribers equal to them.
 #[derive(Debug, Default)]
-pub(super) struct Interests {
+pub(super) struct StreamSubscriptions {
     /// The session limits the types.
     types: Vec<(TypeUrl, Subscription)>,
     /// Whether many names were added while the group had no snapshot, so that their share of it is unknown.
     is_provisional: bool,
 }
 
-impl Interests {
+impl StreamSubscriptions {
     pub(super) fn change<K: GroupKey>(
         &mut self,
         (group, place): (&Group<K>, &Place),

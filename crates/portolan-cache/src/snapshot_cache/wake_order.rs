@@ -17,11 +17,11 @@ pub(super) type Current<'a> = Option<&'a Arc<Publication>>;
 
 /// The streams of a group, and the order in which they are woken.
 ///
-/// A stream *sleeps* from a load until it is woken. It is *narrow* if only its subscriptions wake it, and *broad* if each
+/// A stream *sleeps* from a load until it is woken. It is *narrow* if it wakes by name, and *broad* if each
 /// publication does. It only becomes narrow while it has the newest publication, so it cannot miss a change.
 #[derive(Debug, Default)]
-pub(super) struct Seats {
-    seats: Vec<Option<Seat>>,
+pub(super) struct StreamTable {
+    entries: Vec<Option<StreamEntry>>,
     free: Vec<Slot>,
     /// The sleeping streams of each kind, by the generation that they loaded.
     broad: BTreeSet<(Generation, Slot)>,
@@ -37,12 +37,12 @@ pub(super) struct Seats {
 }
 
 #[derive(Debug)]
-struct Seat {
+struct StreamEntry {
     view: ViewId,
     waker: Arc<Waker>,
     /// The newest generation when the stream last loaded, or when it was opened.
     seen: Generation,
-    is_narrow: bool,
+    wakes_by_name: bool,
     /// From the wake-up to the next load: the newest publication up to which nothing affected the stream.
     skipped: Option<Arc<Publication>>,
     /// See [`Standing::settled`](portolan_core::Standing::settled). While the stream sleeps, it reaches further.
@@ -60,9 +60,9 @@ struct Aging {
     credit: usize,
 }
 
-impl Seats {
+impl StreamTable {
     pub(super) fn len(&self) -> usize {
-        self.seats.len() - self.free.len()
+        self.entries.len() - self.free.len()
     }
 
     pub(super) fn narrow_len(&self) -> usize {
@@ -71,14 +71,14 @@ impl Seats {
 
     pub(super) fn join(&mut self, view: ViewId, waker: Arc<Waker>, seen: Generation) -> Slot {
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.seats.push(None);
-            self.seats.len() - 1
+            self.entries.push(None);
+            self.entries.len() - 1
         });
-        self.seats[slot] = Some(Seat {
+        self.entries[slot] = Some(StreamEntry {
             view,
             waker,
             seen,
-            is_narrow: false,
+            wakes_by_name: false,
             skipped: None,
             settled: None,
         });
@@ -86,13 +86,13 @@ impl Seats {
         slot
     }
 
-    /// Returns the seat, so that the caller can drop it without a lock.
+    /// Returns the entry, so that the caller can drop it without a lock.
     pub(super) fn leave(&mut self, slot: Slot) -> impl Sized + use<> {
         self.end_sleep(slot, None);
         self.free.push(slot);
-        let seat = self.seats[slot].take();
-        self.narrow_len -= usize::from(seat.as_ref().is_some_and(|seat| seat.is_narrow));
-        seat
+        let entry = self.entries[slot].take();
+        self.narrow_len -= usize::from(entry.as_ref().is_some_and(|entry| entry.wakes_by_name));
+        entry
     }
 
     /// Records that the publication `last` followed `before`.
@@ -131,47 +131,50 @@ impl Seats {
         current: Current<'_>,
         last: Generation,
     ) -> Option<Arc<Publication>> {
-        if self.seat(slot).seen == last {
+        if self.entry(slot).seen == last {
             return None;
         }
         self.end_sleep(slot, current);
-        let seat = self.seat(slot);
-        seat.seen = last;
-        let skipped = seat.skipped.take();
-        let is_narrow = seat.is_narrow;
-        self.sleepers(is_narrow).insert((last, slot));
+        let entry = self.entry(slot);
+        entry.seen = last;
+        let skipped = entry.skipped.take();
+        let wakes_by_name = entry.wakes_by_name;
+        self.sleepers(wakes_by_name).insert((last, slot));
         skipped
     }
 
-    pub(super) fn is_narrow(&self, slot: Slot) -> bool {
-        self.seats[slot].as_ref().is_some_and(|seat| seat.is_narrow)
+    pub(super) fn wakes_by_name(&self, slot: Slot) -> bool {
+        self.entries[slot]
+            .as_ref()
+            .is_some_and(|entry| entry.wakes_by_name)
     }
 
     /// Sets the kind of a stream. Returns its waker if it may have missed a publication.
-    pub(super) fn set_narrow(
+    pub(super) fn set_wakes_by_name(
         &mut self,
         slot: Slot,
-        is_narrow: bool,
+        wakes_by_name: bool,
         last: Generation,
     ) -> Option<Arc<Waker>> {
-        let seat = self.seat(slot);
-        let is_current = seat.seen == last;
-        if seat.is_narrow == is_narrow || (is_narrow && !is_current) {
+        let entry = self.entry(slot);
+        let is_current = entry.seen == last;
+        if entry.wakes_by_name == wakes_by_name || (wakes_by_name && !is_current) {
             return None;
         }
         let slept = self.end_sleep(slot, None);
-        self.seat(slot).is_narrow = is_narrow;
-        self.narrow_len = self.narrow_len + usize::from(is_narrow) - usize::from(!is_narrow);
+        self.entry(slot).wakes_by_name = wakes_by_name;
+        self.narrow_len =
+            self.narrow_len + usize::from(wakes_by_name) - usize::from(!wakes_by_name);
         if is_current {
-            self.sleepers(is_narrow).insert((last, slot));
+            self.sleepers(wakes_by_name).insert((last, slot));
         }
-        (slept && !is_current).then(|| Arc::clone(&self.seat(slot).waker))
+        (slept && !is_current).then(|| Arc::clone(&self.entry(slot).waker))
     }
 
     /// Returns the waker of a narrow stream that is behind, because a name may have changed before the stream subscribed to it.
     pub(super) fn catch_up(&mut self, slot: Slot, current: Current<'_>) -> Option<Arc<Waker>> {
-        let seat = self.seat(slot);
-        let is_behind = seat.is_narrow && seat.seen < current?.generation();
+        let entry = self.entry(slot);
+        let is_behind = entry.wakes_by_name && entry.seen < current?.generation();
         if is_behind {
             self.wake(slot, current)
         } else {
@@ -181,7 +184,7 @@ impl Seats {
 
     #[inline]
     pub(super) fn settle(&mut self, slot: Slot, settlement: Settlement) {
-        let settled = &mut self.seat(slot).settled;
+        let settled = &mut self.entry(slot).settled;
         let generation = settlement.generation();
         let is_known = |(since, known): (Generation, Settlement)| {
             (since, known.is_rejecting()) == (generation, settlement.is_rejecting())
@@ -197,12 +200,14 @@ impl Seats {
         (slot, view): (Slot, ViewId),
         current: Current<'_>,
     ) -> Option<(Generation, Settlement)> {
-        let seat = self.seats[slot].as_ref().filter(|seat| seat.view == view)?;
+        let entry = self.entries[slot]
+            .as_ref()
+            .filter(|entry| entry.view == view)?;
         match self.subscribers.announced(current) {
-            Some(announced) if self.narrow.contains(&(seat.seen, slot)) => {
-                seat.settled_through(announced.generation())
+            Some(announced) if self.narrow.contains(&(entry.seen, slot)) => {
+                entry.settled_through(announced.generation())
             }
-            _ => seat.settled,
+            _ => entry.settled,
         }
     }
 
@@ -236,7 +241,7 @@ impl Seats {
     fn next_affected(&mut self, unused: &mut Vec<Arc<Publication>>) -> Option<Slot> {
         let slot = match self.subscribers.visit() {
             Visit::Stream(slot, changed) => {
-                return (self.seat(slot).seen < changed).then_some(slot);
+                return (self.entry(slot).seen < changed).then_some(slot);
             }
             Visit::Everything => first_before(&self.narrow, self.everything),
             Visit::Done => None,
@@ -258,27 +263,27 @@ impl Seats {
     /// Returns the waker of a stream, unless it was already woken since it last loaded.
     fn wake(&mut self, slot: Slot, current: Current<'_>) -> Option<Arc<Waker>> {
         let slept = self.end_sleep(slot, current);
-        slept.then(|| Arc::clone(&self.seat(slot).waker))
+        slept.then(|| Arc::clone(&self.entry(slot).waker))
     }
 
     /// Returns whether the stream slept. With `current`, a narrow stream notes the publications that did not affect it.
     fn end_sleep(&mut self, slot: Slot, current: Current<'_>) -> bool {
-        let seat = self.seat(slot);
-        let seen = seat.seen;
-        let is_narrow = seat.is_narrow;
-        let slept = self.sleepers(is_narrow).remove(&(seen, slot));
+        let entry = self.entry(slot);
+        let seen = entry.seen;
+        let wakes_by_name = entry.wakes_by_name;
+        let slept = self.sleepers(wakes_by_name).remove(&(seen, slot));
         let announced = current.and_then(|_| self.subscribers.announced(current));
-        let skipped = announced.filter(|last| slept && is_narrow && last.generation() > seen);
+        let skipped = announced.filter(|last| slept && wakes_by_name && last.generation() > seen);
         if let Some(skipped) = skipped.cloned() {
-            let seat = self.seat(slot);
-            seat.settled = seat.settled_through(skipped.generation());
-            seat.skipped = Some(skipped);
+            let entry = self.entry(slot);
+            entry.settled = entry.settled_through(skipped.generation());
+            entry.skipped = Some(skipped);
         }
         slept
     }
 
-    fn sleepers(&mut self, is_narrow: bool) -> &mut BTreeSet<(Generation, Slot)> {
-        if is_narrow {
+    fn sleepers(&mut self, wakes_by_name: bool) -> &mut BTreeSet<(Generation, Slot)> {
+        if wakes_by_name {
             &mut self.narrow
         } else {
             &mut self.broad
@@ -286,13 +291,13 @@ impl Seats {
     }
 
     #[inline]
-    fn seat(&mut self, slot: Slot) -> &mut Seat {
-        let seat = self.seats[slot].as_mut();
-        seat.expect("a stream ends its subscriptions before it leaves")
+    fn entry(&mut self, slot: Slot) -> &mut StreamEntry {
+        let entry = self.entries[slot].as_mut();
+        entry.expect("a stream ends its subscriptions before it leaves")
     }
 }
 
-impl Seat {
+impl StreamEntry {
     /// The settlement, given that no publication after the loaded one and up to `through` affects the stream.
     fn settled_through(&self, through: Generation) -> Option<(Generation, Settlement)> {
         let (since, settlement) = self.settled?;

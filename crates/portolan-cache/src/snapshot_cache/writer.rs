@@ -8,16 +8,16 @@ use portolan_core::{
 };
 
 use super::PastPublication;
-use super::store::Store;
+use super::store::SnapshotStore;
 
 /// The writer of a [`SnapshotCache`](super::SnapshotCache). Clones share the cache and can write from any thread.
 /// Concurrent writes to one group are applied one after another.
 pub struct SnapshotCacheWriter<K: GroupKey> {
-    store: Arc<Store<K>>,
+    store: Arc<SnapshotStore<K>>,
 }
 
 impl<K: GroupKey> SnapshotCacheWriter<K> {
-    pub(super) fn new(store: Arc<Store<K>>) -> Self {
+    pub(super) fn new(store: Arc<SnapshotStore<K>>) -> Self {
         Self { store }
     }
 

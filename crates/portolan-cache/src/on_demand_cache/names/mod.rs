@@ -93,7 +93,7 @@ pub(super) struct Names<K: GroupKey> {
 
 #[derive(Debug, Default)]
 struct GroupNames {
-    entries: BTreeMap<Key, Entry>,
+    entries: BTreeMap<Key, NameEntry>,
     results: Results,
     /// This group's share of `Names::waiting`.
     waiting: usize,
@@ -111,7 +111,7 @@ impl GroupNames {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct NameEntry {
     ticket: Ticket,
     subscribers: usize,
     stage: Stage,
@@ -174,7 +174,7 @@ impl<K: GroupKey> Names<K> {
         }
         self.given += 1;
         let ticket = Ticket(self.given);
-        let entry = Entry {
+        let entry = NameEntry {
             ticket,
             subscribers: 1,
             stage: Stage::InBase,
@@ -504,7 +504,7 @@ impl<K: GroupKey> Names<K> {
         self.groups.get_mut(&self.tickets.get(&ticket)?.group)
     }
 
-    fn entry(&mut self, ticket: Ticket) -> Option<&mut Entry> {
+    fn entry(&mut self, ticket: Ticket) -> Option<&mut NameEntry> {
         let requested = self.tickets.get(&ticket)?;
         let group = self.groups.get_mut(&requested.group)?;
         let key = requested.key();

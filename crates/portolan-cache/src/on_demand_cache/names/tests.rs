@@ -66,11 +66,11 @@ fn apply(names: &mut Names<u8>, requested: RequestedName<u8>, action: Action) {
     }
 }
 
-fn is_waiting(entry: &Entry) -> bool {
+fn is_waiting(entry: &NameEntry) -> bool {
     matches!(entry.stage, Stage::Queued | Stage::Running)
 }
 
-fn check_entry(names: &Names<u8>, entry: &Entry) {
+fn check_entry(names: &Names<u8>, entry: &NameEntry) {
     let ticket = entry.ticket;
     assert_eq!(names.queue.contains(ticket), entry.stage == Stage::Queued);
     assert_eq!(names.idle.contains(ticket), entry.subscribers == 0);
@@ -101,7 +101,8 @@ fn check(names: &Names<u8>) {
             entries.push(entry);
         }
     }
-    let count = |counts: fn(&Entry) -> bool| entries.iter().filter(|entry| counts(entry)).count();
+    let count =
+        |counts: fn(&NameEntry) -> bool| entries.iter().filter(|entry| counts(entry)).count();
     assert_eq!(names.tickets.len(), entries.len());
     assert_eq!(names.waiting, count(is_waiting));
     assert_eq!(names.running, count(|entry| entry.stage == Stage::Running));

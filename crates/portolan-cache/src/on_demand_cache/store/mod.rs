@@ -32,18 +32,18 @@ const PUBLISHED_NAMES: usize = 256;
 /// The published snapshots are derived only from this state. Each change of the state is followed by publishing the
 /// affected names in their current state. If two threads publish at once, the slower one reads the state again, even if
 /// the faster one changed nothing. No thread waits for the publication of another one.
-pub(super) struct Store<K: GroupKey> {
+pub(super) struct OnDemandStore<K: GroupKey> {
     published: SnapshotCacheWriter<K>,
     types: BTreeSet<TypeUrl>,
     /// The base of groups without one of their own.
     fallback: Option<Snapshot>,
-    state: Mutex<State<K>>,
+    state: Mutex<OnDemandState<K>>,
     turnstile: Mutex<()>,
     resolver: Mutex<Option<Waker>>,
     log_limit: Mutex<LogLimit>,
 }
 
-struct State<K: GroupKey> {
+struct OnDemandState<K: GroupKey> {
     names: Names<K>,
     bases: BTreeMap<K, Snapshot>,
     views: BTreeMap<K, usize>,
@@ -53,14 +53,14 @@ struct State<K: GroupKey> {
     base_changes: u64,
 }
 
-impl<K: GroupKey> State<K> {
+impl<K: GroupKey> OnDemandState<K> {
     fn mark_rebased(&mut self, group: &K) {
         self.base_changes += 1;
         self.rebased.insert(group.clone(), self.base_changes);
     }
 }
 
-impl<K: GroupKey> Store<K> {
+impl<K: GroupKey> OnDemandStore<K> {
     pub(super) fn new(
         published: SnapshotCacheWriter<K>,
         types: BTreeSet<TypeUrl>,
@@ -71,7 +71,7 @@ impl<K: GroupKey> Store<K> {
             published,
             types,
             fallback,
-            state: Mutex::new(State {
+            state: Mutex::new(OnDemandState {
                 names: Names::new(limits),
                 bases: BTreeMap::new(),
                 views: BTreeMap::new(),
@@ -275,7 +275,7 @@ impl<K: GroupKey> Store<K> {
 
     /// A mutex is not fair: a thread with many names would lock it again before a waiting thread wakes. So the waiting
     /// thread holds the turnstile.
-    fn state(&self) -> MutexGuard<'_, State<K>> {
+    fn state(&self) -> MutexGuard<'_, OnDemandState<K>> {
         let _next = lock(&self.turnstile);
         lock(&self.state)
     }
@@ -294,12 +294,12 @@ impl<K: GroupKey> Store<K> {
         former
     }
 
-    fn is_in_base(&self, state: &State<K>, group: &K, url: &TypeUrl, name: &Name) -> bool {
+    fn is_in_base(&self, state: &OnDemandState<K>, group: &K, url: &TypeUrl, name: &Name) -> bool {
         has(state.bases.get(group).or(self.fallback.as_ref()), url, name)
     }
 
     /// Publishes or deletes the fallback, after the first stream of a group opened or the last one closed.
-    fn reconcile_fallback(&self, mut state: MutexGuard<'_, State<K>>, group: &K) {
+    fn reconcile_fallback(&self, mut state: MutexGuard<'_, OnDemandState<K>>, group: &K) {
         if self.fallback.is_some() && !state.bases.contains_key(group) {
             state.mark_rebased(group);
             drop(state);
@@ -375,7 +375,7 @@ impl<K: GroupKey> Store<K> {
     }
 
     /// The base of a group with all its entries.
-    fn merged(&self, state: &State<K>, group: &K) -> Option<SnapshotBuilder> {
+    fn merged(&self, state: &OnDemandState<K>, group: &K) -> Option<SnapshotBuilder> {
         let base = self.target(state, group)?;
         let mut builder = base.edit();
         for entry in state.names.all(group) {
@@ -387,7 +387,7 @@ impl<K: GroupKey> Store<K> {
     }
 
     /// The base to publish for a group. Without streams, the fallback is not published.
-    fn target<'a>(&'a self, state: &'a State<K>, group: &K) -> Option<&'a Snapshot> {
+    fn target<'a>(&'a self, state: &'a OnDemandState<K>, group: &K) -> Option<&'a Snapshot> {
         match state.bases.get(group) {
             None if state.views.contains_key(group) => self.fallback.as_ref(),
             own => own,
@@ -417,7 +417,7 @@ fn put(builder: &mut SnapshotBuilder, entry: &Resource) {
     debug_assert!(put.is_ok(), "{entry:?} is a duplicate");
 }
 
-impl<K: GroupKey> fmt::Debug for Store<K> {
+impl<K: GroupKey> fmt::Debug for OnDemandStore<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store")
             .field("published", &self.published)

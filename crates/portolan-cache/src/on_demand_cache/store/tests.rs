@@ -8,7 +8,7 @@ use crate::SnapshotCache;
 
 /// A store with one stream in its only group.
 struct Bed {
-    store: Store<String>,
+    store: OnDemandStore<String>,
     group: String,
 }
 
@@ -16,7 +16,7 @@ impl Bed {
     fn new(fallback: Option<Snapshot>) -> Self {
         let (published, _) = SnapshotCache::new(NodeId::default()).split();
         let limits = OnDemandLimits::default();
-        let store = Store::new(published, [CLUSTER].into(), fallback, limits);
+        let store = OnDemandStore::new(published, [CLUSTER].into(), fallback, limits);
         let group = "x".to_owned();
         store.joined(&group);
         Self { store, group }
