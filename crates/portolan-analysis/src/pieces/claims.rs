@@ -26,6 +26,18 @@ const MAX_COMBINATIONS: usize = 256;
 /// The `detail` of the default filter chain. It is no valid encoding.
 pub(super) const DEFAULT_DETAIL: &[u8] = &[0xff];
 
+/// Matches each name by itself, and any non-empty text at the start or the end of a pattern.
+const WILDCARD: &[u8] = b"*";
+
+/// The `detail` of a claim without other matchers.
+const NO_DETAIL: &[u8] = b"";
+
+/// Replaces the wildcard in a sample name. No valid name contains this byte, so the sample equals no exact name.
+const UNCLAIMED_TEXT: &[u8] = b"\0";
+
+/// The limit on combinations at which each list of a chain counts as a single value.
+const WHOLE_LISTS: usize = 0;
+
 /// The requests that a member selects, unless another claim is more specific. A claim with two owners is invalid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
@@ -74,6 +86,7 @@ impl Pieces<'_> {
         let inline = versions[side].members.keys().filter(|name| counts(name));
         let mut owners: Vec<_> = inline.map(|name| resource.with_member(name)).collect();
         if resource.type_url == ROUTE {
+            // Discovered virtual hosts compete with the inline ones. Their names start with that of their route configuration.
             let discovered = self.selected(side, &VIRTUAL_HOST, &format!("{}/", resource.name));
             owners.extend(discovered.into_iter().map(Piece::of));
         }
@@ -116,15 +129,21 @@ impl Pieces<'_> {
 impl Claim {
     /// Whether clients accept a placeholder with this claim. The claim itself can be the mistake of its owner.
     pub(super) fn is_valid_in(&self, owner: &Piece) -> bool {
-        let plain = match (&self.name[..], owner.type_url == LISTENER) {
-            (b"*", _) => return self.detail != DEFAULT_DETAIL,
-            ([b'*', b'.', plain @ ..], true) => plain,
-            ([b'*', plain @ ..] | [plain @ .., b'*'], false) | (plain, _) => plain,
+        if self.name == WILDCARD {
+            return self.detail != DEFAULT_DETAIL;
+        }
+        let name = &self.name[..];
+        let without_wildcard = if owner.type_url == LISTENER {
+            // A server name can only have a wildcard as its whole first label.
+            name.strip_prefix(b"*.")
+        } else {
+            // A domain can have one wildcard, at either end.
+            name.strip_prefix(WILDCARD)
+                .or_else(|| name.strip_suffix(WILDCARD))
         };
-        !plain.is_empty()
-            && plain
-                .iter()
-                .all(|byte| byte.is_ascii_graphic() && *byte != b'*')
+        let literal = without_wildcard.unwrap_or(name);
+        let is_literal = |byte: &u8| byte.is_ascii_graphic() && !WILDCARD.contains(byte);
+        !literal.is_empty() && literal.iter().all(is_literal)
     }
 }
 
@@ -208,9 +227,10 @@ impl Claims {
     /// Envoy prefers the exact name, then the longest suffix, then the longest prefix, then `*` (`RouteMatcher::findVirtualHost`). A
     /// wildcard is never empty.
     pub(super) fn select(&self, destination: &Destination, request: &[u8]) -> Selection<'_> {
-        let suffixes = (1..request.len()).map(|at| [b"*", &request[at..]].concat());
+        // Both kinds start with the longest pattern. The empty prefix yields `*`, which therefore comes last.
+        let suffixes = (1..request.len()).map(|at| [WILDCARD, &request[at..]].concat());
         let prefixes = (0..request.len()).rev();
-        let prefixes = prefixes.map(|at| [&request[..at], b"*"].concat());
+        let prefixes = prefixes.map(|at| [&request[..at], WILDCARD].concat());
         let mut patterns = [request.to_vec()]
             .into_iter()
             .chain(suffixes)
@@ -221,8 +241,9 @@ impl Claims {
         // Only TLS has server names, so this matcher rejects no connection that has one.
         let mut tls = Vec::new();
         wire::put_bytes(TRANSPORT_PROTOCOL.1, b"tls", &mut tls);
+        let has_server_name = name != Some(WILDCARD);
         let takes_all =
-            bucket.contains_key(&b""[..]) || (bucket.contains_key(&tls) && name != Some(&b"*"[..]));
+            bucket.contains_key(NO_DETAIL) || (has_server_name && bucket.contains_key(&tls));
         // The other matchers can reject the connection, and Envoy then selects the default chain
         // (`FilterChainManagerImpl::findFilterChain`).
         if !takes_all && let Some(owners) = self.owners(&default_claim()) {
@@ -244,6 +265,7 @@ impl<'a> MovedDestinations<'a> {
 
     /// Whether one of them can take connections from this destination. A destination with a port only competes with those of its port.
     pub(super) fn has_rival_of(&self, destination: &Destination) -> bool {
+        // The list is sorted by port, and an empty port comes first, so one candidate decides.
         let start = self
             .0
             .partition_point(|other| other.port < destination.port);
@@ -273,8 +295,7 @@ fn of_chain(chain: &Member) -> Vec<Claim> {
     if chain.number == DEFAULT_CHAIN.1 {
         return vec![default_claim()];
     }
-    // Each list stays whole.
-    ChainMatch::of_chain(&chain.body).claims(0)
+    ChainMatch::of_chain(&chain.body).claims(WHOLE_LISTS)
 }
 
 /// The owners of the destinations that only one version has.
@@ -289,7 +310,7 @@ pub(super) fn owners_of_moved_destinations(sides: &[Claims; 2]) -> impl Iterator
     moved.flat_map(|(_, owners)| owners.iter().cloned())
 }
 
-/// For each destination, one name for each set of claims that can match together. No valid name contains the byte 0.
+/// For each destination, one name for each set of claims that can match together.
 pub(super) fn requests(sides: &[Claims; 2]) -> Option<BTreeMap<&Destination, Vec<Vec<u8>>>> {
     let mut names_by_destination = BTreeMap::<_, BTreeSet<_>>::new();
     for (destination, names) in sides.iter().flat_map(|side| &side.0) {
@@ -309,11 +330,11 @@ pub(super) fn requests(sides: &[Claims; 2]) -> Option<BTreeMap<&Destination, Vec
 fn sample_names(names: &BTreeSet<&Vec<u8>>) -> Option<Vec<Vec<u8>>> {
     let mut suffixes: Vec<_> = names
         .iter()
-        .filter_map(|name| name.strip_prefix(b"*"))
+        .filter_map(|name| name.strip_prefix(WILDCARD))
         .collect();
     let mut prefixes: Vec<_> = names
         .iter()
-        .filter_map(|name| name.strip_suffix(b"*"))
+        .filter_map(|name| name.strip_suffix(WILDCARD))
         .collect();
     if suffixes.len() * prefixes.len() > MAX_PAIRS {
         return None;
@@ -324,11 +345,13 @@ fn sample_names(names: &BTreeSet<&Vec<u8>>) -> Option<Vec<Vec<u8>>> {
     let mut samples = Vec::new();
     for prefix in &prefixes {
         for suffix in &suffixes {
-            samples.push([*prefix, b"\0", *suffix].concat());
+            samples.push([*prefix, UNCLAIMED_TEXT, *suffix].concat());
         }
     }
     for &name in names {
-        if !name.is_empty() && !name.contains(&b'*') {
+        // The empty name belongs to the default chain, and no request has it.
+        let is_exact = !name.is_empty() && !name.contains(&b'*');
+        if is_exact {
             samples.push(name.clone());
         }
     }

@@ -99,17 +99,13 @@ impl DelayedRemovals {
                 None => Removal::new(past.previous_stream.removal_clock(url, name)),
             };
             let usage = former_users.usage(cx, change.key(name), unknown_users);
-            let mut end = removal.advance(
-                cx,
-                usage,
-                kept.may_refer_to(name),
-                kept.unrequested_may_refer_to(name),
-            );
+            let mut end = removal.advance(cx, usage, kept.referrer_of(name));
             if visit == Visit::MemberOfAggregate {
                 // The aggregate cluster passes requests to its member, even if the member's own delay is over.
                 end = None;
                 removal.deadline = None;
             }
+            // These reasons end a delay regardless of its clocks, and also for a member of an aggregate cluster.
             if !change.was_subscribed(name) {
                 end = Some(RemovalDelayEnd::Unsubscribed);
             } else if end.is_none() && cannot_stay(cx, name) {
@@ -182,6 +178,7 @@ impl DelayedRemovals {
             if last_plan.remove(name).is_none() {
                 began.add(reason, name);
             }
+            // Most plans leave the details unchanged, and must not repeat the event.
             let details = removal.details(reason);
             if removal.shown != Some(details) {
                 removal.shown = Some(details);
@@ -229,6 +226,7 @@ impl DelayedRemovals {
             .clusters
             .keys()
             .filter_map(|name| clusters.from.get(name));
+        // The client may still warm each of these clusters, and then needs its endpoints.
         let mut used = BTreeSet::new();
         for cluster in kept.chain(clusters.diff.upserts()).chain(unsent.upserts()) {
             used.extend(cx.facts(cluster).references_to(url));
@@ -308,8 +306,14 @@ impl<'a> KeptReferrers<'a> {
             .append(&mut used_removed_clusters(cx, clusters, kept, is_deleted));
     }
 
-    fn may_refer_to(&self, cluster: &Name) -> bool {
-        self.has_unknown_references || self.clusters.contains(cluster)
+    fn referrer_of(&self, cluster: &Name) -> Referrer {
+        let is_kept = self.has_unknown_references || self.clusters.contains(cluster);
+        match (is_kept, self.unrequested_may_refer_to(cluster)) {
+            (false, false) => Referrer::None,
+            (true, false) => Referrer::Kept,
+            (false, true) => Referrer::Unrequested,
+            (true, true) => Referrer::KeptAndUnrequested,
+        }
     }
 
     /// Whether a reconnecting client may have a resource that refers to the cluster, and has not requested it yet.
@@ -323,6 +327,19 @@ impl<'a> KeptReferrers<'a> {
             None => true,
         }
     }
+}
+
+/// The resources outside of the publication through which the client may still route to a removed cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Referrer {
+    /// Only the clocks and a NACK can delay the removal.
+    None,
+    /// One of the [`KeptReferrers`]. The grace period starts when the last one leaves.
+    Kept,
+    /// A resource from the previous stream that the reconnecting client has not requested yet. It only stops the removal, and
+    /// leaves the clocks of that stream running.
+    Unrequested,
+    KeptAndUnrequested,
 }
 
 /// The delayed removal of one cluster.
@@ -353,13 +370,15 @@ impl Removal {
         &mut self,
         cx: &Context<'_>,
         usage: Usage,
-        has_kept_referrer: bool,
-        may_have_unrequested_referrer: bool,
+        referrer: Referrer,
     ) -> Option<RemovalDelayEnd> {
         let clock = &mut self.clock;
-        // A reconnect does not start the grace period again.
-        let has_kept_referrer =
-            has_kept_referrer || (may_have_unrequested_referrer && clock.due.is_none());
+        let has_kept_referrer = match referrer {
+            Referrer::None => false,
+            Referrer::Kept | Referrer::KeptAndUnrequested => true,
+            // A reconnect does not restart a grace period. If none has started, it starts after the client's requests.
+            Referrer::Unrequested => clock.due.is_none(),
+        };
         if self.has_kept_referrer && !has_kept_referrer {
             // The last one has just left, and requests that it routed may still be running.
             let end_of_grace = cx.now.saturating_add(cx.times.grace_period());
@@ -374,17 +393,22 @@ impl Removal {
         let awaits_only_answer =
             usage.unanswered.is_some() && !has_kept_referrer && !usage.is_nacked;
         // The limit also continues through a reconnect.
-        if awaits_only_answer || may_have_unrequested_referrer {
+        let is_reconnecting = matches!(
+            referrer,
+            Referrer::Unrequested | Referrer::KeptAndUnrequested
+        );
+        if awaits_only_answer || is_reconnecting {
             clock.since = clock.since.or(usage.unanswered);
         } else {
             clock.since = None;
         }
 
-        if has_kept_referrer || may_have_unrequested_referrer || usage.is_nacked {
+        if referrer != Referrer::None || usage.is_nacked {
             // The client may still route to the cluster, so no timer removes it.
             self.deadline = None;
             return None;
         }
+        // Both clocks must have run out. If neither has started, nothing has used the cluster, and it is due immediately.
         let answer_due = clock.since.map(|since| since.saturating_add(limit));
         let due = clock.due.max(answer_due).unwrap_or_default();
         self.deadline = Some(due);
@@ -436,12 +460,13 @@ pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
 }
 
 fn reason(usage: Usage, kept: &KeptReferrers<'_>) -> RemovalDelay {
+    // A NACK comes first, because someone has to correct the configuration.
     if usage.is_nacked {
         return RemovalDelay::ReferencesNacked;
     }
     let is_in_grace_period = usage.until.is_some() && !usage.drains;
-    if usage.unanswered.is_some() || is_in_grace_period || kept.has_delayed_unit || kept.is_resuming
-    {
+    let awaits_referrers = usage.unanswered.is_some() || kept.has_delayed_unit || kept.is_resuming;
+    if awaits_referrers || is_in_grace_period {
         return RemovalDelay::ReferencesChanging;
     }
     // Only a draining listener or its routes are left.
