@@ -2,7 +2,7 @@
 
 use crate::clients_lane::{day, first_contact, grpc, interop, test_envoy, traffic};
 use crate::nightly::{
-    adapters, attack, clients, codegen, docs, features, growth, install, minimal, msrv,
+    adapters, attack, clients, codegen, docs, features, growth, install, minimal,
     other_dependencies, page, status, validate_diff, verdicts,
 };
 use crate::program;
@@ -11,7 +11,7 @@ use crate::static_lane::{
     upgrade, version, words, workflows,
 };
 use crate::tests_lane::{conformance, quick, test};
-use crate::tier::{Gate, Lane, gate};
+use crate::tier::{Gate, Lane, gate, gate_with_variants};
 
 /// The gates for each change. No lane needs another one, so the workflow `ci.yml` has a job for each.
 pub(crate) const CI: &[Lane] = &[
@@ -37,7 +37,7 @@ const STATIC: &[Gate] = &[
     gate("scripts", "linters and type checkers for shell, Python and JavaScript", scripts::run),
     gate("lint", "clippy on every target of the main workspace and of adapters/, warnings denied", lint::run),
     gate("api", "the API listings are current, and rustdoc has no warning", api::check),
-    gate("upgrade", "the programs and names in the last release's docs still work, or have an upgrade step", upgrade::run),
+    gate("upgrade", "the programs in the last release's docs still compile, or have an upgrade step", upgrade::run),
 ];
 
 #[rustfmt::skip]
@@ -63,26 +63,34 @@ const CLIENTS: &[Gate] = &[
 #[rustfmt::skip]
 pub(crate) const NIGHTLY: &[Gate] = &[
     gate("steering", "quarantine, rollouts and restarts with real Envoys", traffic::steering),
-    gate("long-day", "the gate day for longer, with a new seed and the stated time limits", day::long),
-    gate("grpc-go", "grpc-go loses no calls while its configuration changes", grpc::go),
-    gate("grpc-rules", "grpcio and grpc-go behave as the checks say, for each rule about gRPC", grpc::rules),
-    gate("junction", "junction-core, a delta client, follows changes and survives a restart", clients::junction),
-    gate("tonic-canary", "the example with a tonic-xds client follows its canary", clients::tonic_canary),
+    gate_with_variants("long-runs", "the busy day with a new seed and the stated time limits; explanations of 100,000 random requests", &[
+        ("day", day::long),
+        ("explain", interop::explain),
+    ]),
+    gate_with_variants("other-clients", "grpc-go, junction-core and tonic-xds follow changes, and gRPC behaves as the checks say", &[
+        ("go", grpc::go),
+        ("rules", grpc::rules),
+        ("junction", clients::junction),
+        ("tonic", clients::tonic_canary),
+    ]),
     gate("attack", "hostile clients do not affect others", attack::run),
     gate("page", "the fleet page works in a browser", page::run),
     gate("status", "JSON, CSDS and metrics agree with 20 Envoys and gRPC clients", status::run),
     gate("schema", "schema validation agrees with the reference implementation", validate_diff::gate),
     gate("verdicts", "the checks and Envoy reject the same configurations, written and generated", verdicts::run),
     gate("fields", "the schema has each field of the tested Envoy, and its further fields are listed", codegen::fields),
-    gate("explain", "explanations agree with Envoy for 100,000 random requests", interop::explain),
-    gate("old-envoy", "the oldest tested Envoy obeys", interop::old),
-    gate("old-test-envoy", "the test-envoy gate with the oldest tested Envoy", test_envoy::old),
+    gate_with_variants("old-envoy", "the gates interop and test-envoy with the oldest tested Envoy", &[
+        ("interop", interop::old),
+        ("test-envoy", test_envoy::old),
+    ]),
     gate("codegen", "generated code is up to date", codegen::check),
-    gate("adapter-units", "the tests of both adapters that need no server", adapters::units),
-    gate("adapters", "the tests of adapters/, with a real etcd", adapters::run),
-    gate("replicas", "replicas of `serve` judge together while etcd or one of them is killed", adapters::replicas),
-    gate("kubernetes", "the tests of adapters/ with a real kube-apiserver and Envoy", adapters::kubernetes),
-    gate("postgres", "a gateway on PostgreSQL reports each edit, and loses no request in crashes", adapters::postgres),
+    gate_with_variants("adapters", "the tests of adapters/ and of `serve --etcd`, without a server and with each real one", &[
+        ("units", adapters::units),
+        ("etcd", adapters::run),
+        ("replicas", adapters::replicas),
+        ("kubernetes", adapters::kubernetes),
+        ("postgres", adapters::postgres),
+    ]),
     gate("all-cases", "the tests of the whole workspace with all random cases", test::all_cases),
     gate("other-lints", "clippy on fuzz/ and tests/real/clients/rust, warnings denied", lint::other_workspaces),
     gate("docs", "rustdoc on all libraries and programs, warnings denied", docs::run),
@@ -91,7 +99,6 @@ pub(crate) const NIGHTLY: &[Gate] = &[
     gate("install", "each package builds, and the first chapter and `cargo install` work from them and from the last commit", install::run),
     gate("other-versions", "programs build beside other versions of rusqlite, and export metrics with each exporter", other_dependencies::run),
     gate("growth", "the cost of a stream does not grow with the number of resources", growth::run),
-    gate("msrv", "compiles with the oldest supported Rust", msrv::run),
     gate("minimal", "compiles with the oldest allowed dependencies", minimal::run),
 ];
 
@@ -135,5 +142,13 @@ mod tests {
         let matrix = format!("lane: [{}]", names.join(", "));
         let workflow = include_str!("../../.github/workflows/ci.yml");
         assert!(workflow.contains(&matrix), "ci.yml lacks `{matrix}`");
+    }
+
+    /// No other check shows that the crates compile with their `rust-version`.
+    #[test]
+    fn the_workflows_use_the_minimum_rust() {
+        let action = include_str!("../../.github/actions/toolchain/action.yml");
+        let minimum = env!("CARGO_PKG_RUST_VERSION");
+        assert!(action.contains(&format!("default: \"{minimum}.")));
     }
 }

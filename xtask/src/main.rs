@@ -72,14 +72,23 @@ fn dispatch(arguments: &[&str]) -> Result<()> {
         ["sidecars", rest @ ..] => load::sidecars(&workspace, rest),
         ["traffic", "--all", rest @ ..] => traffic::table(&workspace, rest),
         ["validate-diff", rest @ ..] => validate_diff::run(&workspace, rest),
-        _ => match (
-            arguments.first().and_then(|name| ci::find(name)),
-            arguments.len(),
-        ) {
-            (Some(gate), 1) => tier::run_one(&workspace, gate),
-            _ => bail!("unknown command `{}`\n\n{}", arguments.join(" "), usage()),
-        },
+        _ => run_gate(&workspace, arguments),
     }
+}
+
+/// Runs `GATE` or `GATE VARIANT`.
+fn run_gate(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
+    if let [name] = arguments
+        && let Some(gate) = ci::find(name)
+    {
+        return tier::run_one(workspace, gate);
+    }
+    if let [name, variant] = arguments
+        && let Some(gate) = ci::find(name).and_then(|gate| gate.variant(variant))
+    {
+        return tier::run_one(workspace, &gate);
+    }
+    bail!("unknown command `{}`\n\n{}", arguments.join(" "), usage())
 }
 
 /// The commands that are no gates.
@@ -154,7 +163,7 @@ const CHORES: &[(&str, &str)] = &[
     ),
     (
         "grpc --runs N",
-        "the gates grpc and grpc-go, with each run N times; --only TEXT selects",
+        "the gates `grpc` and `other-clients go`, with each run N times; --only TEXT selects",
     ),
     (
         "traffic --all",
@@ -178,6 +187,10 @@ fn usage() -> String {
         text += &format!("\nthe gates of `{command}`, each a command too:\n\n");
         for gate in gates {
             text += &format!("  {:<19} {}\n", gate.name, gate.about);
+            let variants = gate.variant_names().join("|");
+            if !variants.is_empty() {
+                text += &format!("  {:<19} one variant: {} {variants}\n", "", gate.name);
+            }
         }
     }
     text

@@ -27,7 +27,6 @@ pub(crate) struct Package {
     pub(crate) version: String,
     /// Relative to the workspace root, with `/` on every platform.
     pub(crate) directory: String,
-    pub(crate) rust_version: Option<String>,
     /// Whether users can depend on it: it is published, and has a library.
     pub(crate) is_library: bool,
     pub(crate) features: Vec<String>,
@@ -129,7 +128,6 @@ impl Package {
                 .strip_suffix("/Cargo.toml")?
                 .trim_start_matches('/')
                 .to_owned(),
-            rust_version: json["rust_version"].as_str().map(str::to_owned),
             is_library: json["publish"].is_null()
                 && (json["targets"].as_array().into_iter().flatten())
                     .any(|target| target["kind"][0] == "lib"),
@@ -178,7 +176,7 @@ mod tests {
             "target_directory": "/w/target", "workspace_root": "/r",
             "workspace_members": ["a 1"],
             "packages": [
-                { "id": "a 1", "name": "a", "version": "1.0.0", "manifest_path": "/r/crates/a/Cargo.toml", "rust_version": "1.88",
+                { "id": "a 1", "name": "a", "version": "1.0.0", "manifest_path": "/r/crates/a/Cargo.toml",
                   "features": { "f": [], "g": ["b/g"] },
                   "dependencies": [{ "name": "b", "kind": null, "optional": false }, { "name": "c", "kind": "dev" }] },
                 { "id": "b 1", "name": "b" },

@@ -10,14 +10,84 @@ use crate::workspace::Workspace;
 pub(crate) struct Gate {
     pub(crate) name: &'static str,
     pub(crate) about: &'static str,
-    run: Run,
+    checks: Checks,
+}
+
+enum Checks {
+    One(Run),
+    /// The same kind of check with different clients, servers or arguments, each with its name.
+    Variants(&'static [(&'static str, Run)]),
 }
 
 /// Returns a short description of what was checked. A gate that cannot run returns an error, like one that finds a fault.
 type Run = fn(&Workspace) -> Result<String>;
 
 pub(crate) const fn gate(name: &'static str, about: &'static str, run: Run) -> Gate {
-    Gate { name, about, run }
+    let checks = Checks::One(run);
+    Gate {
+        name,
+        about,
+        checks,
+    }
+}
+
+pub(crate) const fn gate_with_variants(
+    name: &'static str,
+    about: &'static str,
+    variants: &'static [(&'static str, Run)],
+) -> Gate {
+    let checks = Checks::Variants(variants);
+    Gate {
+        name,
+        about,
+        checks,
+    }
+}
+
+impl Gate {
+    pub(crate) fn variant_names(&self) -> Vec<&'static str> {
+        self.variants().iter().map(|(name, _)| *name).collect()
+    }
+
+    /// Returns a gate that runs only this variant.
+    pub(crate) fn variant(&self, name: &str) -> Option<Self> {
+        let (_, run) = self.variants().iter().find(|(known, _)| *known == name)?;
+        Some(gate(self.name, self.about, *run))
+    }
+
+    fn variants(&self) -> &'static [(&'static str, Run)] {
+        match self.checks {
+            Checks::One(_) => &[],
+            Checks::Variants(variants) => variants,
+        }
+    }
+
+    /// A failed variant does not stop the later ones, so a missing tool hides no other result.
+    fn run(&self, workspace: &Workspace) -> Result<String> {
+        if let Checks::One(run) = self.checks {
+            return run(workspace);
+        }
+        let mut passed = Vec::new();
+        let mut failed = Vec::new();
+        let mut errors = Vec::new();
+        for &(name, run) in self.variants() {
+            match run(workspace) {
+                Ok(text) => passed.push(format!("{name} {text}").trim_end().to_owned()),
+                Err(error) => {
+                    failed.push(name);
+                    errors.push(format!("{name}: {error:#}"));
+                }
+            }
+        }
+        // The summary repeats only the first line.
+        ensure!(
+            failed.is_empty(),
+            "{}\n{}",
+            failed.join(", "),
+            errors.join("\n")
+        );
+        Ok(passed.join("; "))
+    }
 }
 
 /// Gates that run in this order, because the later ones reuse the builds or the results of the earlier ones.
@@ -121,7 +191,7 @@ impl Results {
 /// Runs `gate` and prints its result. Returns whether it passed, and the printed text.
 fn report(gate: &Gate, workspace: &Workspace) -> (bool, String) {
     let started = Instant::now();
-    let result = (gate.run)(workspace);
+    let result = gate.run(workspace);
     let (word, text) = match &result {
         Ok(text) => ("ok", text.clone()),
         Err(error) => ("FAIL", format!("{error:#}")),
@@ -242,6 +312,25 @@ mod tests {
         );
         let skipped = closing_line(&["--skip", "no-tool"]);
         assert!(skipped.starts_with("2 of 3 gates hold; skipped: no-tool"));
+    }
+
+    #[test]
+    fn all_variants_run_after_a_failure_and_each_can_run_alone() {
+        const GATE: Gate = gate_with_variants(
+            "clients",
+            "",
+            &[
+                ("go", |_| bail!("no Go")),
+                ("rust", |_| Ok("3 cases".to_owned())),
+                ("java", |_| bail!("no Java")),
+            ],
+        );
+        let workspace = Workspace::locate().unwrap();
+        let error = GATE.run(&workspace).unwrap_err();
+        assert_eq!(error.to_string(), "go, java\ngo: no Go\njava: no Java");
+        let alone = GATE.variant("rust").unwrap();
+        assert_eq!(alone.run(&workspace).unwrap(), "3 cases");
+        assert!(GATE.variant("node").is_none());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Gates: the tests of the workspace `adapters/`. Another command injects faults.
+//! Gate: the tests of the workspace `adapters/`. Another command injects faults.
 
 use std::process::Command;
 

@@ -9,7 +9,6 @@ pub(crate) mod features;
 pub(crate) mod growth;
 pub(crate) mod install;
 pub(crate) mod minimal;
-pub(crate) mod msrv;
 pub(crate) mod other_dependencies;
 pub(crate) mod page;
 pub(crate) mod status;

@@ -1,5 +1,5 @@
 //! A part of the gate `layers`: no files of a crate import each other in a cycle. An import of a re-exported item counts for the
-//! file that defines it.
+//! file that defines it. In two further crates, the same holds for the top-level modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,30 +18,115 @@ const CRATES: [&str; 5] = [
     "portolan-testkit",
 ];
 
+/// The crates whose top-level modules form no cycle, apart from these imports. Each has the importing module and the item.
+const LAYERED_CRATES: [(&str, &[(&str, &str)]); 2] = [
+    (
+        "portolan-server",
+        &[
+            // A builder creates its type, and `Serve` runs it.
+            ("builder", "XdsServer"),
+            ("transport", "XdsServer"),
+            // `RequestInfo` borrows the decoded request, which holds a reservation of the limits.
+            ("callbacks", "Inbound"),
+            // The server's state includes what streams remember about each other.
+            ("stream", "Shared"),
+        ],
+    ),
+    (
+        "portolan-translator",
+        &[
+            // The trait has a hidden method by which the loop recognizes a tracked translator.
+            ("translator", "Tracking"),
+            // The handle validates models and reads the status. `tracked` and `model_source` add methods to it.
+            ("publisher", "PublishStatus"),
+            ("publisher", "Stages"),
+            ("publisher", "StatusStore"),
+        ],
+    ),
+];
+
 type ModulePath = Vec<String>;
 
 /// The imported paths of each module.
 type Imports = BTreeMap<ModulePath, Vec<ModulePath>>;
 
+/// The modules that each module imports.
+type Graph = BTreeMap<ModulePath, BTreeSet<ModulePath>>;
+
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     for name in CRATES {
-        let mut imports = Imports::new();
-        read(
-            &workspace.path(&format!("crates/{name}/src")),
-            &[],
-            &mut imports,
-        )?;
-        let files = files_in_cycles(&imports);
+        let files = files_in_cycles(&imports_of(workspace, name)?);
         ensure!(
             files.is_empty(),
             "{name}: these files import each other in a cycle: {files:?}"
         );
     }
+    for (name, exceptions) in LAYERED_CRATES {
+        check_modules(&imports_of(workspace, name)?, exceptions).context(name)?;
+    }
     Ok(())
 }
 
+fn imports_of(workspace: &Workspace, name: &str) -> Result<Imports> {
+    let mut imports = Imports::new();
+    let directory = workspace.path(&format!("crates/{name}/src"));
+    read(&directory, &[], &mut imports)?;
+    Ok(imports)
+}
+
+fn check_modules(imports: &Imports, exceptions: &[(&str, &str)]) -> Result<()> {
+    let mut graph = Graph::new();
+    let mut unused = BTreeSet::from_iter(exceptions);
+    for (file, paths) in imports {
+        let Some(importer) = file.first() else {
+            continue;
+        };
+        for path in paths {
+            let is_excepted = |(module, item): &&(&str, &str)| {
+                module == importer && path.iter().any(|name| name == item)
+            };
+            if let Some(exception) = exceptions.iter().find(is_excepted) {
+                unused.remove(exception);
+            } else if let Some(imported) = top_level_module(imports, file, path)
+                && imported != importer
+            {
+                let edges = graph.entry(vec![importer.clone()]).or_default();
+                edges.insert(vec![imported.clone()]);
+            }
+        }
+    }
+    ensure!(unused.is_empty(), "these exceptions are unused: {unused:?}");
+    let modules = in_cycles(graph);
+    ensure!(
+        modules.is_empty(),
+        "these modules import each other in a cycle: {modules:?}; move the shared item into the lowest one"
+    );
+    Ok(())
+}
+
+/// Returns `None` for a path that stays in the importer's top-level module, or that leads into another crate.
+fn top_level_module<'a>(
+    imports: &'a Imports,
+    importer: &[String],
+    path: &'a [String],
+) -> Option<&'a String> {
+    let levels_up = path.iter().take_while(|name| *name == "super").count();
+    let name = if path[0] == "crate" {
+        path.get(1)?
+    } else if levels_up == importer.len() {
+        path.get(levels_up)?
+    } else {
+        return None;
+    };
+    let root = imports.get(&ModulePath::new())?;
+    match root.iter().find(|reexport| reexport.last() == Some(name)) {
+        Some(reexport) => reexport.iter().find(|name| *name != "crate"),
+        None => Some(name),
+    }
+}
+
 fn files_in_cycles(imports: &Imports) -> Vec<String> {
-    let mut graph = BTreeMap::new();
+    let mut graph = Graph::new();
     for (module, paths) in imports {
         let files = paths
             .iter()
@@ -51,7 +136,11 @@ fn files_in_cycles(imports: &Imports) -> Vec<String> {
             BTreeSet::from_iter(files.filter(|file| file != module)),
         );
     }
-    // Without the files that import nothing or that nothing imports, only cycles and the paths between them remain.
+    in_cycles(graph)
+}
+
+fn in_cycles(mut graph: Graph) -> Vec<String> {
+    // Without the modules that import nothing or that nothing imports, only cycles and the paths between them remain.
     loop {
         let before = graph.clone();
         graph.retain(|module, imported| {
@@ -68,7 +157,7 @@ fn read(directory: &Path, parent: &[String], imports: &mut Imports) -> Result<()
     for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
         let file = entry?.path();
         let name = file.file_stem().unwrap_or_default().to_string_lossy();
-        if name == "tests" {
+        if name.ends_with("tests") {
             continue;
         }
         let mut module = parent.to_vec();
@@ -182,6 +271,36 @@ mod tests {
         for text in ["use crate::a::First;", "fn f(_: super::a::first::First) {}"] {
             assert_eq!(cycles(text), ["a::first", "second"], "{text}");
         }
+    }
+
+    fn module_error(low_file: &str, exceptions: &[(&str, &str)]) -> Option<String> {
+        let files = [("high", "use crate::low::Low;"), ("low::inner", low_file)];
+        let mut imports =
+            Imports::from(files.map(|(file, text)| (split(file), imported_paths(text))));
+        imports.insert(Vec::new(), imported_paths("pub use crate::high::High;"));
+        let error = check_modules(&imports, exceptions).err()?;
+        Some(error.to_string())
+    }
+
+    #[test]
+    fn modules_form_a_cycle_even_if_their_files_do_not() {
+        assert_eq!(module_error("use super::Low;", &[]), None);
+        for text in [
+            "use crate::High;",
+            "use crate::high::High;",
+            "use super::super::high::High;",
+        ] {
+            let error = module_error(text, &[]).unwrap();
+            assert!(error.contains(r#"["high", "low"]"#), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_exception_covers_one_item_and_must_be_used() {
+        let exceptions = [("low", "High")];
+        assert_eq!(module_error("use crate::High;", &exceptions), None);
+        assert!(module_error("use crate::high::{High, Other};", &exceptions).is_some());
+        assert!(module_error("", &exceptions).unwrap().contains("unused"));
     }
 
     #[test]

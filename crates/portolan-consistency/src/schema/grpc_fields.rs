@@ -1,7 +1,7 @@
 //! The fields that gRPC reads. It applies no `validate.rules`, so no value of another field can make it NACK a resource.
 //!
 //! A field counts as read if any implementation reads it, even if only to reject its presence. When gRPC adopts a field, add it here.
-//! The `grpc-rules` gate gives invalid values in unread fields to grpcio and grpc-go.
+//! The `other-clients rules` gate gives invalid values in unread fields to grpcio and grpc-go.
 
 use portolan_core::internal::protobuf::put_field;
 use portolan_core::internal::protobuf::{self, Value};

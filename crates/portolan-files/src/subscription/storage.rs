@@ -74,7 +74,7 @@ impl<'a> Storage<'a> {
             file => file,
         };
         let file = file.map_err(at(&path))?;
-        fs4::FileExt::lock(&file).map_err(at(&path))?;
+        file.lock().map_err(at(&path))?;
         Ok(WriterLock { _file: file })
     }
 

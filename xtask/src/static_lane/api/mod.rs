@@ -10,7 +10,7 @@ use self::rustdoc::Library;
 pub(crate) use self::rustdoc::act_as_rustdoc;
 use crate::workspace::Workspace;
 
-pub(crate) const LISTINGS: &str = "docs/internals/api";
+const LISTINGS: &str = "docs/internals/api";
 
 pub(crate) fn bless(workspace: &Workspace) -> Result<()> {
     let libraries = rustdoc::libraries(workspace)?;
@@ -42,7 +42,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<String> {
     Ok(format!("{} libraries", libraries.len()))
 }
 
-/// The listings of removed or renamed libraries. The `upgrade` gate would take their items for present ones.
+/// The listings of removed or renamed libraries.
 fn orphans(mut files: Vec<String>, libraries: &[Library]) -> Vec<String> {
     let current: Vec<_> = libraries.iter().map(listing).collect();
     files.retain(|path| path.starts_with(&format!("{LISTINGS}/")) && !current.contains(path));

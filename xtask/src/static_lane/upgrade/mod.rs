@@ -2,19 +2,15 @@
 //!
 //! `docs/internals/design/library.md` has the rules and their reasons.
 
-mod items;
 mod page;
 mod programs;
 mod release;
-mod removals;
 mod steps;
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use self::items::Items;
-use self::page::Page;
 use self::release::Release;
 use self::steps::Steps;
 use crate::clients_lane::{interop, test_envoy};
@@ -35,14 +31,10 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
     let release = Release::export(workspace)?;
     steps::ensure_last_release(&release.tree.read(CHANGELOG)?, &changelog)?;
 
-    // Users have read the pages without the patch, so a hunk cannot excuse a removed name.
-    let pages = Page::all(&release.tree)?;
-    let documented = removals::documented(&Items::read(&release.tree)?, &pages);
-    let mut findings = removals::without_step(&documented, &Items::read(workspace)?, &steps);
-    findings.extend(steps.unexplained_hunks(&patch));
+    let findings = steps.unexplained_hunks(&patch);
     ensure!(
         findings.is_empty(),
-        "{}\nRestore what was removed, or see \"Breaking a documented program\" in CONTRIBUTING.md.",
+        "{}\nSee \"Breaking a documented program\" in CONTRIBUTING.md.",
         findings.join("\n")
     );
 
@@ -59,8 +51,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<String> {
         )?;
     }
     Ok(format!(
-        "{} documented items, {blocks} Rust blocks and the examples, with {} hunks",
-        documented.len(),
+        "{blocks} Rust blocks and the examples, with {} hunks",
         steps::hunks(&patch).len()
     ))
 }

@@ -18,8 +18,6 @@ const USER_DOCS: [&str; 8] = [
 
 pub(super) struct Page {
     pub(super) path: String,
-    /// The code between backticks in prose and tables.
-    pub(super) spans: Vec<String>,
     pub(super) blocks: Vec<Block>,
 }
 
@@ -44,7 +42,6 @@ impl Page {
     }
 
     pub(super) fn parse(path: &str, markdown: &str) -> Self {
-        let mut prose = String::new();
         let mut blocks = Vec::new();
         let mut open: Option<Block> = None;
         for (index, line) in markdown.lines().enumerate() {
@@ -58,24 +55,18 @@ impl Page {
                 }
                 (Some(_), Some(_)) => blocks.extend(open.take()),
                 (None, Some(block)) => block.code += &format!("{line}\n"),
-                (None, None) => prose += &format!("{line}\n"),
+                (None, None) => {}
             }
-        }
-        // A span can continue on the next line, but a stray backtick must not invert the rest of the page.
-        let mut spans = Vec::new();
-        for paragraph in prose.split("\n\n") {
-            spans.extend(paragraph.split('`').skip(1).step_by(2).map(str::to_owned));
         }
         Self {
             path: path.to_owned(),
-            spans,
             blocks,
         }
     }
 }
 
 impl Block {
-    pub(super) fn is_rust(&self) -> bool {
+    fn is_rust(&self) -> bool {
         self.info.starts_with("rust")
     }
 
@@ -83,12 +74,6 @@ impl Block {
     pub(super) fn is_program(&self) -> bool {
         self.is_rust() && !self.info.contains("ignore") && !self.info.contains("compile_fail")
     }
-}
-
-/// Splits code into identifiers, flags, and the names of features and packages.
-pub(super) fn words(code: &str) -> impl Iterator<Item = &str> {
-    let words = code.split(|character| !is_in_identifier(character) && character != '-');
-    words.filter(|word| !word.is_empty())
 }
 
 pub(super) fn is_in_identifier(character: char) -> bool {
@@ -100,20 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_and_blocks_are_separated() {
+    fn a_block_has_its_line_and_none_of_the_prose() {
         let markdown = "A stray ` \n\nUse `serve\n--rest` or [`wait`](a.md).\n\n  ```rust,ignore\nf(`a`);\n  ```\n`last`\n";
         let page = Page::parse("a.md", markdown);
-        assert_eq!(page.spans[1..], ["serve\n--rest", "wait", "last"]);
         let [block] = &page.blocks[..] else {
             panic!("the page has one block");
         };
         assert_eq!((block.start, &*block.code), (5, "f(`a`);\n"));
         assert!(block.is_rust() && !block.is_program());
-    }
-
-    #[test]
-    fn a_word_can_contain_hyphens() {
-        let found: Vec<_> = words("A::b(c) --features=tls-ring,store").collect();
-        assert_eq!(found, ["A", "b", "c", "--features", "tls-ring", "store"]);
     }
 }

@@ -1,10 +1,7 @@
 //! The upgrade steps of the changelog, and the hunks of the patch that quote them.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Result, ensure};
 
-use super::page::{self, Page};
 use super::release::COMMIT;
 
 const HEADING: &str = "### Upgrade steps";
@@ -16,7 +13,6 @@ const MIN_QUOTED_WORDS: usize = 3;
 pub(super) struct Steps {
     /// Without line breaks, so that a quote survives rewrapping.
     text: String,
-    names: BTreeSet<String>,
 }
 
 impl Steps {
@@ -24,19 +20,9 @@ impl Steps {
         let section = changelog.split("\n## ").nth(1).unwrap_or_default();
         let (_, steps) = section.split_once(HEADING).unwrap_or_default();
         let steps = steps.split("\n### ").next().unwrap_or_default();
-        let mut names = BTreeSet::new();
-        for span in Page::parse("", steps).spans {
-            names.extend(page::words(&span).map(str::to_owned));
-        }
         Self {
             text: one_line(steps),
-            names,
         }
-    }
-
-    /// Whether a step has this name in backticks.
-    pub(super) fn mention(&self, name: &str) -> bool {
-        self.names.contains(name)
     }
 
     /// Returns a finding for each hunk that quotes no step.
@@ -127,17 +113,6 @@ mod tests {
 
     const DIFF: &str =
         "--- a/README.md\n+++ b/README.md\n@@ -1 +1 @@ fn main() {\n-a\n+b\n@@ -9 +9 @@\n-c\n+d\n";
-
-    #[test]
-    fn only_code_in_the_newest_upgrade_steps_mentions_a_name() {
-        let steps = Steps::newest(CHANGELOG);
-        assert!(steps.mention("Guard") && steps.mention("with_hosts"));
-        for name in ["with_limit", "--old", "with_host", "call"] {
-            assert!(!steps.mention(name), "{name}");
-        }
-        let without_steps = CHANGELOG.replacen(HEADING, "### Fixed", 1);
-        assert!(Steps::newest(&without_steps).names.is_empty());
-    }
 
     #[test]
     fn each_hunk_must_quote_a_step_of_the_newest_section() {

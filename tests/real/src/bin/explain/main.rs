@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo xtask interop                 # a short run
-//! cargo xtask explain                 # 100,000 requests
+//! cargo xtask long-runs explain                 # 100,000 requests
 //! ```
 //!
 //! One Envoy has many listeners, each on its own loopback address. The evaluator sees each one at the same address, so that
