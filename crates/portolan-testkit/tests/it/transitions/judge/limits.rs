@@ -1,7 +1,7 @@
 //! The smallest histories in which a delay does worse than ordered transitions, and no later decision can mend it.
 //!
 //! Most begin with the move of a route to a new cluster, which has to be delayed. The harm comes from an event that the server
-//! cannot foresee then. `transitions.md` and `reconnects.md` in `docs/internals/design` list them as limitations,
+//! cannot foresee then. `docs/reference/limits.md` lists them under "Transitions" and "Restarts and reconnects",
 //! and these tests keep those lists true.
 
 use std::time::Duration;
