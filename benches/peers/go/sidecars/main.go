@@ -1,5 +1,6 @@
 // go-control-plane with snapshots for each group, for benches/load/src/bin/sidecars, which describes the commands. It does by
 // hand what a tracked translator does: groups share their messages and hashes, and a change publishes only its own types.
+// With --plain, it serves the mesh without any tuning.
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 
 	endpoint "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/types"
+	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/resource/v3"
 
 	"portolan-peer/internal/peer"
@@ -22,14 +24,23 @@ func main() {
 	directory := flag.String("tls", "", "require mutual TLS with the files in this directory")
 	isGateway := flag.Bool("gateway", false, "each group has all services")
 	hasVHDS := flag.Bool("vhds", false, "each virtual host of the gateway is a resource of its own")
+	isPlain := flag.Bool("plain", false, "serve the mesh without tuning")
 	peer.Check(flag.CommandLine.Parse(os.Args[2:]))
 	m := mesh{cache: peer.NewSnapshots()}
 	var f fleet = &m
+	var served cache.Cache = m.cache
 	g := gateway{mesh: &m, hasVHDS: *hasVHDS}
-	if *isGateway {
+	switch {
+	case *isGateway && *isPlain:
+		log.Fatal("--plain only serves the mesh")
+	case *isGateway:
 		f = &g
+	case *isPlain:
+		snapshots := cache.NewSnapshotCache(false, peer.ByCluster{}, nil)
+		f = &plainMesh{model: &m.model, cache: snapshots}
+		served = snapshots
 	}
-	peer.Serve(os.Args[1], *directory, m.cache)
+	peer.Serve(os.Args[1], *directory, served)
 
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		var command string
@@ -76,15 +87,26 @@ type fleet interface {
 	addService()
 }
 
+// The model is the state that the commands set.
+type model struct {
+	groups                          []group
+	endpointRevision, routeRevision int
+	serviceCount                    int
+}
+
+// groupsWithEdited returns the groups that have the edited service.
+func (m *model) groupsWithEdited() []group {
+	count := sort.Search(len(m.groups), func(i int) bool { return m.groups[i].number >= subscribers })
+	return m.groups[:count]
+}
+
 type mesh struct {
-	cache  *peer.Snapshots
-	groups []group
+	model
+	cache *peer.Snapshots
 	// The clusters of all services, including those that are added later.
 	clusters *peer.Set
 	// Sidecars subscribe to endpoints by name, so all groups share one set.
-	endpoints                       *peer.Set
-	endpointRevision, routeRevision int
-	serviceCount                    int
+	endpoints *peer.Set
 }
 
 type group struct {
@@ -119,8 +141,7 @@ func (m *mesh) load() {
 
 func (m *mesh) changeEndpoints() {
 	m.endpoints = m.endpoints.With(peer.NewSet(resource.EndpointType, peer.Assignment(edited, m.endpointRevision)))
-	count := sort.Search(len(m.groups), func(i int) bool { return m.groups[i].number >= subscribers })
-	each(m.groups[:count], m.publishEndpoints)
+	each(m.groupsWithEdited(), m.publishEndpoints)
 }
 
 func (m *mesh) changeRoutes() {

@@ -45,7 +45,7 @@ const MAX_CONSTANT_SERVICES: i64 = 1000;
 /// Measures a control plane with connected sidecars.
 #[derive(Debug, Parser)]
 struct Args {
-    /// The program from `benches/peers/go/sidecars`. Without it, the rows `go` and `go-groups` are skipped.
+    /// The program from `benches/peers/go/sidecars`. Without it, the rows `go`, `go-groups` and `go-plain` are skipped.
     #[arg(long, value_name = "PATH")]
     peer: Option<PathBuf>,
     /// Makes the first sidecar a real Envoy.

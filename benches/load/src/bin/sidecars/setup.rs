@@ -11,6 +11,8 @@ pub(crate) enum Setup {
     Go,
     /// The same with 20 sidecars in each group.
     GoGroups,
+    /// As `go`, but without tuning: it rebuilds the snapshot of each group that a change affects.
+    GoPlain,
     /// The features of `go`: only a `SnapshotCache` and the server.
     Cache,
     /// As `defaults`, but the translator builds all virtual hosts for each group.
@@ -39,6 +41,7 @@ impl Setup {
         match self {
             Self::Go => "go-control-plane",
             Self::GoGroups => "go-control-plane, shared groups",
+            Self::GoPlain => "go-control-plane, straightforward",
             Self::Cache => "Portolan, only cache and server",
             Self::DefaultsUnshared => "Portolan, defaults, unshared hosts",
             Self::OwnServer => "Portolan, defaults, own tonic server",
@@ -56,11 +59,15 @@ impl Setup {
     }
 
     pub(crate) const fn is_go(self) -> bool {
+        self.is_tuned_go() || matches!(self, Self::GoPlain)
+    }
+
+    pub(crate) const fn is_tuned_go(self) -> bool {
         matches!(self, Self::Go | Self::GoGroups)
     }
 
     pub(crate) const fn is_only_for_mesh(self) -> bool {
-        self.is_unshared() || self.group_size() > 1
+        self.is_unshared() || self.group_size() > 1 || matches!(self, Self::GoPlain)
     }
 
     const fn is_unshared(self) -> bool {
@@ -99,6 +106,7 @@ impl Setup {
     pub(crate) fn arguments(self, certificates: &Path, state: &Path) -> Vec<String> {
         let store = format!("--store={}", state.join("state.db").display());
         let flags = [
+            ("--plain", self == Self::GoPlain),
             ("--cache-only", self == Self::Cache),
             ("--unshared", self.is_unshared()),
             ("--own-server", self == Self::OwnServer),

@@ -43,7 +43,8 @@ pub(crate) fn print(rows: &[Row], args: &Args) {
 
 fn ratio_to_go(row: &Row, phase: Phase, rows: &[Row], args: &Args) -> Option<String> {
     let group_size = args.group_size(row.setup);
-    let is_peer = |other: &&Row| other.setup.is_go() && args.group_size(other.setup) == group_size;
+    let is_peer =
+        |other: &&Row| other.setup.is_tuned_go() && args.group_size(other.setup) == group_size;
     let peer = rows.iter().find(is_peer)?;
     let phase_of_go = match phase {
         Phase::OrderlyRestart => Phase::Restart,

@@ -56,12 +56,13 @@ func (s *Snapshots) Publish(group, version string, set *Set) {
 
 // NewSnapshotCache is for one type, so it needs no ADS mode, which sorts the watches by type.
 func NewSnapshotCache() cache.SnapshotCache {
-	return cache.NewSnapshotCache(false, byCluster{}, nil, cache.WithReuseUnchangedResources())
+	return cache.NewSnapshotCache(false, ByCluster{}, nil, cache.WithReuseUnchangedResources())
 }
 
-type byCluster struct{}
+// ByCluster makes the cluster of a node its group.
+type ByCluster struct{}
 
-func (byCluster) ID(node *core.Node) string { return node.GetCluster() }
+func (ByCluster) ID(node *core.Node) string { return node.GetCluster() }
 
 // InParallel calls work for each number below count, on all cores.
 func InParallel(count int, work func(int)) {

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	"github.com/envoyproxy/go-control-plane/pkg/cache/v3"
 
 	"portolan-peer/internal/peer"
@@ -30,11 +29,11 @@ func main() {
 		certificateChain: peer.Must(os.ReadFile(filepath.Join(os.Args[2], "chain.pem"))),
 		privateKey:       peer.Must(os.ReadFile(filepath.Join(os.Args[2], "key.pem"))),
 	}
-	snapshots := cache.NewSnapshotCache(false, byCluster{}, nil)
+	snapshots := cache.NewSnapshotCache(false, peer.ByCluster{}, nil)
 	for _, variant := range os.Args[3:] {
 		switch variant {
 		case "reuse":
-			snapshots = cache.NewSnapshotCache(false, byCluster{}, nil, cache.WithReuseUnchangedResources())
+			snapshots = cache.NewSnapshotCache(false, peer.ByCluster{}, nil, cache.WithReuseUnchangedResources())
 		case "varying":
 			translator.isVarying = true
 		default:
@@ -52,7 +51,3 @@ func main() {
 		fmt.Println(number)
 	}
 }
-
-type byCluster struct{}
-
-func (byCluster) ID(node *core.Node) string { return node.GetCluster() }
