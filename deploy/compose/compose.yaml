@@ -31,7 +31,7 @@ services:
     restart: unless-stopped
 
   envoy:
-    image: envoyproxy/envoy:v1.40.0
+    image: envoyproxy/envoy:v1.40.2
     command: [--config-path, /etc/envoy/envoy.yaml, --reject-unknown-dynamic-fields]
     ports:
       - 127.0.0.1:10000:10000

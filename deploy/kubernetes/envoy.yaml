@@ -32,7 +32,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: envoy
-          image: envoyproxy/envoy:v1.40.0
+          image: envoyproxy/envoy:v1.40.2
           command: [envoy]
           args:
             - --config-path
