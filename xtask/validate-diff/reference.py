@@ -20,17 +20,13 @@ MAPS = "a list of messages of a key and a value is taken for a map, and not look
 
 # What each repair does to the code that the reference generates for a message.
 REPAIRS = {
-    NEWLINE: lambda code: re.sub(r"(re\.search\(r'(?:[^'\\]|\\.)*)\$('\,)", r"\1\\Z\2", code),
+    NEWLINE: lambda code: re.sub(r"""(re\.search\((['"]).*?)\$\2,""", r"\1\\\\Z\2,", code),
     MAPS: lambda code: code,
     VALUES: lambda code: re.sub(r"for key in (p\.\w+):", r"for key in keys_of(\1, validate):", code),
     FLOATS: lambda code: re.sub(
         r"dur = (\S+)\.seconds \+ round\(\(10\*\*-9 \* \S+\.nanos\), 9\)", r"dur = \1.seconds * 10**9 + \1.nanos", code
     ),
 }
-
-
-# With a quote in a pattern, which it puts into the text of its error, the code is none. This is always repaired.
-TEXT = re.compile(r'ValidationFailed\("(\S+) pattern does not match .*"\)$', re.MULTILINE)
 
 
 DUR_LIT, IS_MAP = validator.dur_lit, validator.is_map
@@ -62,7 +58,6 @@ class Reference:
         validator.dur_lit = exact_literal if FLOATS in self.repairs else DUR_LIT
         validator.is_map = is_map if MAPS in self.repairs else IS_MAP
         code = validator.file_template(validator.ValidatingMessage(message))
-        code = TEXT.sub(r'ValidationFailed("\1 pattern")', code)
         for repair in self.repairs:
             code = REPAIRS[repair](code)
         scope = {}

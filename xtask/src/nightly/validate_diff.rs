@@ -11,8 +11,8 @@ use crate::workspace::{Workspace, capture, succeed};
 
 /// The reference, the module with its annotations, and the newest protobuf that it works with.
 const PACKAGES: [&str; 3] = [
-    "protoc-gen-validate==1.3.3",
-    "xds-protos==1.85.0",
+    "protoc-gen-validate==1.3.4",
+    "xds-protos==1.86.1",
     "protobuf==6.33.6",
 ];
 
