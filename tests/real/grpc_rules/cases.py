@@ -223,7 +223,7 @@ CLUSTERS = [
     Case("load reports over ADS", "lrs_server", p.client(cds=p.cluster(lrs_server=p.ADS)), p.client(cds=p.cluster(lrs_server={"self": {}}))),
     Case("Maglev", "lb_policy", p.client(cds=p.cluster(lb_policy="MAGLEV")), ring("XX_HASH")),
     Case("random", "lb_policy", p.client(cds=p.cluster(lb_policy="RANDOM")), CLIENT),
-    Case(
+    only_go(
         "an aggregate for Envoy",
         "lb_policy",
         aggregate(lb_policy="CLUSTER_PROVIDED"),

@@ -64,7 +64,7 @@ fn java(workspace: &Workspace) -> Result<PathBuf> {
     let mut maven = workspace.command("mvn");
     maven.args(["--quiet", "--batch-mode", "--file=tests/real/clients/java"]);
     maven.arg(format!("-DoutputDirectory={}", out.display()));
-    succeed(maven.arg("dependency:copy-dependencies"))?;
+    succeed(maven.args(["validate", "dependency:copy-dependencies"]))?;
     let mut javac = workspace.command("javac");
     javac.arg("-cp").arg(out.join("*")).arg("-d").arg(&out);
     capture(javac.arg("tests/real/clients/java/Client.java"))?;

@@ -84,7 +84,7 @@ pub fn strict_dns_cluster(name: impl Into<String>, host: impl Into<String>, port
 /// Envoy does not run the upstream filters of a member. For members with [credentials](ClusterExt::with_credential), or to
 /// retry a failed request at the next member, use a [`failover`](super::failover()).
 ///
-/// gRPC clients NACK its load balancing policy. Give them a [`grpc_aggregate_cluster`].
+/// Most gRPC clients NACK its load balancing policy. Give them a [`grpc_aggregate_cluster`].
 #[must_use]
 pub fn aggregate_cluster<S: Into<String>>(
     name: impl Into<String>,

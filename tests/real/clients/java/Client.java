@@ -49,7 +49,7 @@ public final class Client {
       last = result;
       Thread.sleep(PAUSE_MS);
     }
-    System.out.println("end " + calls + " calls");
+    IO.println("end " + calls + " calls");
   }
 
   private static String call(Channel channel) {
@@ -64,7 +64,7 @@ public final class Client {
   /** grpc-java listens on all addresses, so only the port is used. */
   private static void serve(String address) throws IOException {
     ServerCalls.UnaryMethod<Empty, StringValue> name =
-        (request, response) -> {
+        (_, response) -> {
           response.onNext(StringValue.of(address));
           response.onCompleted();
         };

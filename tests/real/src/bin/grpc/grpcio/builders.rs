@@ -82,7 +82,7 @@ const ROUTES: &[Case] = &[
 const CLUSTERS: &[Case] = &[
     ("static_cluster", Varied::Cluster(|it| build::static_cluster(it.name, [])), Nack("discovery type")),
     ("strict_dns_cluster", Varied::Cluster(|it| build::strict_dns_cluster(it.name, "localhost", 1)), Nack("discovery type")),
-    ("aggregate_cluster", Varied::Cluster(|it| build::aggregate_cluster(it.name, ["b"])), Nack("lb_policy")),
+    ("aggregate_cluster", Varied::Cluster(|it| build::aggregate_cluster(it.name, ["b"])), Answer("two")),
     ("grpc_aggregate_cluster", Varied::Cluster(|it| build::grpc_aggregate_cluster(it.name, ["empty", "slow", "b"])), Answer("slow")),
     ("with_tls", Varied::Cluster(|it| it.with_tls(&build::upstream_tls("a.example", "ca"))), Nack("transport_socket")),
     ("upstream_tls_from_file", Varied::Cluster(|it| it.with_tls(&build::upstream_tls_from_file("a.example", "ca.crt"))), Nack("transport_socket")),
