@@ -22,6 +22,7 @@ MANIFEST = """\
 [package]
 name = "program"
 edition = "2024"
+rust-version = "1.100"
 
 [workspace]
 

@@ -21,6 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/toolchain
+      - uses: ./.github/actions/scripting
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/install
       - run: cargo xtask book

@@ -23,6 +23,7 @@ jobs:
           # The gates `upgrade` and `scripts` read released commits.
           fetch-depth: 0
       - uses: ./.github/actions/toolchain
+      - uses: ./.github/actions/scripting
       - uses: mamba-org/setup-micromamba@v3
       # The compiled dependencies of both workspaces. Our own crates are left out, because a checkout makes them outdated.
       - uses: actions/cache@v5

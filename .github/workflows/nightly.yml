@@ -18,6 +18,11 @@ jobs:
           # The `upgrade-tests` gate reads the released commit.
           fetch-depth: 0
       - uses: ./.github/actions/toolchain
+      - uses: ./.github/actions/scripting
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/install nightly
       - run: cargo xtask nightly

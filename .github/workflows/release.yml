@@ -25,6 +25,7 @@ jobs:
             grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" "$manifest"
           done
       - uses: ./.github/actions/toolchain
+      - uses: ./.github/actions/scripting
       - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
       - run: cargo xtask install

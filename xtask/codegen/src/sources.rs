@@ -79,7 +79,7 @@ fn fetch(root: &Path, package: &Package) -> Result<Vec<u8>> {
     fs::write(
         &manifest,
         format!(
-            "[package]\nname = \"schema-fetch\"\nversion = \"0.0.0\"\nedition = \"2024\"\n\n\
+            "[package]\nname = \"schema-fetch\"\nversion = \"0.0.0\"\nedition = \"2024\"\nrust-version = \"1.100\"\n\n\
              [dependencies]\n{} = \"={}\"\n\n[workspace]\n",
             package.name, package.version
         ),

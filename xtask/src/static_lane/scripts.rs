@@ -13,7 +13,7 @@ use crate::{python, tools};
 const FIRST_RELEASE: &str = "262ee48";
 const PYTHON_TOOLS: [&str; 2] = ["ruff==0.17.9", "mypy==2.5.0"];
 const NODE_TOOLS: [&str; 5] = [
-    "eslint@10.17.0",
+    "eslint@10.18.0",
     "@eslint/js@10.0.1",
     "globals@17.16.0",
     "typescript@7.1.2",
@@ -81,10 +81,12 @@ fn check_python(workspace: &Workspace, files: &[&str]) -> Result<()> {
         command.arg(format!("--cache-dir=target/python-tools/{name}-cache"));
         command
     };
-    succeed(module("ruff").arg("--quiet").args(files))?;
+    let options = ["--quiet", "--target-version=py315"];
+    succeed(module("ruff").args(options).args(files))?;
     // Scripts in different directories can have the same name, which one run of mypy does not accept.
     for source in sources(files) {
         succeed(module("mypy").args([
+            "--python-version=3.15",
             "--follow-imports=silent",
             "--ignore-missing-imports",
             source,
