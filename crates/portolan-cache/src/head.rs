@@ -78,7 +78,7 @@ impl Head {
                 let unchanged = Published::Unchanged(held.generation());
                 let next = if !same_labels(held.snapshot(), &snapshot) {
                     Some(Self {
-                        publication: Some(Arc::new(held.redecorated(snapshot))),
+                        publication: Some(Arc::new(held.relabelled(snapshot))),
                         ..self.confirmed()
                     })
                 } else {

@@ -43,7 +43,7 @@ const SIGNATURE_ALGORITHMS: [&str; 10] = [
 ///
 /// Start Envoy with `envoy -c FILE`. gRPC clients read the file that GRPC_XDS_BOOTSTRAP names.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct BootstrapArgs {
     /// The host name or address of the control plane [default: 127.0.0.1].
     #[arg(long, value_name = "HOST", value_parser = host)]
     host: Option<String>,
@@ -116,7 +116,7 @@ pub(crate) struct Args {
     binary: bool,
 }
 
-impl Args {
+impl BootstrapArgs {
     /// The paths of the client's certificate and of its key.
     fn certificate(&self) -> Option<(&str, &str)> {
         self.cert.as_deref().zip(self.key.as_deref())
@@ -145,7 +145,7 @@ impl Args {
     }
 }
 
-pub(crate) fn run(args: Args) -> ExitCode {
+pub(crate) fn run(args: BootstrapArgs) -> ExitCode {
     let bootstrap = if args.grpc {
         for_grpc(args)
     } else {
@@ -163,7 +163,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     }
 }
 
-fn for_envoy(args: Args) -> Result<String, Box<dyn Error>> {
+fn for_envoy(args: BootstrapArgs) -> Result<String, Box<dyn Error>> {
     if args.id.is_empty() {
         return Err("--id is empty, and Envoy does not start without an id".into());
     }
@@ -258,7 +258,7 @@ fn verify_each_replica(
     }
 }
 
-fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
+fn for_grpc(args: BootstrapArgs) -> Result<String, Box<dyn Error>> {
     if args.host.is_some() && !args.replica.is_empty() {
         complain(
             "warning: --host has no effect beside --replica, because a gRPC client verifies each replica by its own host",
@@ -287,7 +287,7 @@ fn for_grpc(args: Args) -> Result<String, Box<dyn Error>> {
     Ok(bootstrap.to_json()?)
 }
 
-fn node(args: &Args, group: &str) -> Result<Node, String> {
+fn node(args: &BootstrapArgs, group: &str) -> Result<Node, String> {
     let mut node = build::node(&args.id, group);
     for (key, value) in &args.metadata {
         let fields = &mut node.metadata.get_or_insert_default().fields;

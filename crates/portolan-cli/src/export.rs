@@ -19,7 +19,7 @@ use crate::print::{complain, say};
 /// files by atomic moves, new clusters before their routes and removed clusters last. `portolan bootstrap --files` prints the
 /// bootstrap for these files. A run waits until an earlier one for the same output has ended, and then reads the directory.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct ExportArgs {
     /// The directory with the resources.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
@@ -49,7 +49,7 @@ pub(crate) struct Args {
     options: FileOptions,
 }
 
-pub(crate) fn run(args: Args) -> ExitCode {
+pub(crate) fn run(args: ExportArgs) -> ExitCode {
     match export(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -59,7 +59,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     }
 }
 
-fn export(args: Args) -> Result<(), Box<dyn std::error::Error>> {
+fn export(args: ExportArgs) -> Result<(), Box<dyn std::error::Error>> {
     let mut folders =
         Folders::load(&args.directory, &args.options).map_err(|error| error.to_string())?;
     if is_read_again(&args) {
@@ -126,7 +126,7 @@ fn print_findings(folders: &Folders) {
 }
 
 /// The resources to write, or the reason why there are none.
-fn snapshot_of<'f>(folders: &'f Folders, args: &Args) -> Result<&'f Snapshot, String> {
+fn snapshot_of<'f>(folders: &'f Folders, args: &ExportArgs) -> Result<&'f Snapshot, String> {
     let names: Vec<_> = folders.groups().filter_map(|(name, _)| name).collect();
     let hint = match names.len() {
         0 => String::new(),
@@ -176,7 +176,7 @@ fn inotify_warning(subscriptions: usize, limit: usize) -> Option<String> {
 }
 
 /// Whether the output is the directory of the resources, or a folder of it that is neither hidden nor excluded.
-fn is_read_again(args: &Args) -> bool {
+fn is_read_again(args: &ExportArgs) -> bool {
     let real = |path: &PathBuf| path.canonicalize().or_else(|_| std::path::absolute(path));
     let (Ok(input), Ok(output)) = (real(&args.directory), real(&args.to)) else {
         return false;

@@ -31,14 +31,14 @@ use tokio_rustls::rustls::crypto::aws_lc_rs;
 #[derive(Debug, Parser)]
 #[command(name = "portolan", version, max_term_width = 100)]
 enum Command {
-    Serve(Box<serve::Args>),
-    Check(check::Args),
+    Serve(Box<serve::ServeArgs>),
+    Check(check::CheckArgs),
     Explain(Box<explain::RequestArgs>),
     Plan(explain::PlanArgs),
-    Export(export::Args),
-    Bootstrap(bootstrap::Args),
+    Export(export::ExportArgs),
+    Bootstrap(bootstrap::BootstrapArgs),
     #[command(flatten)]
-    Operate(operate::Command),
+    Operate(operate::OperatorCommand),
     /// Prints the completions for a shell. For bash: `source <(portolan completions bash)`.
     Completions {
         /// The shell.

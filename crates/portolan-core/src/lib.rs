@@ -60,7 +60,7 @@ mod wire;
 mod xdstp;
 
 #[doc(hidden)]
-pub use delivery::Standing;
+pub use delivery::IdleProgress;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use delivery_record::RejectedResource;
 #[doc(hidden)]

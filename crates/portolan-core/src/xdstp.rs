@@ -14,7 +14,7 @@ const ANY: &str = "*";
 
 /// Why a URL cannot be the name of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Malformed {
+pub(crate) enum MalformedUrl {
     Path,
     Fragment,
     Escape,
@@ -22,7 +22,7 @@ pub(crate) enum Malformed {
     Type,
 }
 
-impl Malformed {
+impl MalformedUrl {
     pub(crate) const fn reason(self) -> &'static str {
         match self {
             Self::Path => "it has no type or no id",
@@ -68,14 +68,14 @@ pub(crate) fn is_url(name: &str) -> bool {
 
 /// Checks that a resource of this type can have the name. A URL must be well-formed and contain the type. All other
 /// names are valid.
-pub(crate) fn check(name: &str, type_url: &str) -> Result<(), Malformed> {
+pub(crate) fn check(name: &str, type_url: &str) -> Result<(), MalformedUrl> {
     let Some(parts) = Parts::parse(name) else {
         return Ok(());
     };
     let message = type_url.rsplit('/').next().unwrap_or_default();
     match parts?.resource_type == message.as_bytes() {
         true => Ok(()),
-        false => Err(Malformed::Type),
+        false => Err(MalformedUrl::Type),
     }
 }
 
@@ -111,14 +111,14 @@ fn split(name: &str) -> Option<(&str, &str)> {
 
 impl Parts {
     /// Returns `None` if the text does not start with the scheme.
-    fn parse(name: &str) -> Option<Result<Self, Malformed>> {
+    fn parse(name: &str) -> Option<Result<Self, MalformedUrl>> {
         let rest = name.strip_prefix(SCHEME)?;
         Some(Self::parse_rest(rest))
     }
 
-    fn parse_rest(rest: &str) -> Result<Self, Malformed> {
+    fn parse_rest(rest: &str) -> Result<Self, MalformedUrl> {
         if rest.contains('#') {
-            return Err(Malformed::Fragment);
+            return Err(MalformedUrl::Fragment);
         }
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let mut segments = path.split('/');
@@ -126,7 +126,7 @@ impl Parts {
         let resource_type = decode(segments.next().unwrap_or_default())?;
         let id = segments.map(decode).collect::<Result<Vec<_>, _>>()?;
         if resource_type.is_empty() || id.is_empty() {
-            return Err(Malformed::Path);
+            return Err(MalformedUrl::Path);
         }
         let mut params = BTreeMap::new();
         for param in query.split('&').filter(|param| !param.is_empty()) {
@@ -158,12 +158,12 @@ impl Parts {
     }
 }
 
-fn decode(text: &str) -> Result<Vec<u8>, Malformed> {
+fn decode(text: &str) -> Result<Vec<u8>, MalformedUrl> {
     let mut bytes = text.bytes();
     let mut out = Vec::with_capacity(text.len());
     let digit = |bytes: &mut std::str::Bytes<'_>| {
         let digit = bytes.next().and_then(|b| char::from(b).to_digit(16));
-        digit.ok_or(Malformed::Escape)
+        digit.ok_or(MalformedUrl::Escape)
     };
     while let Some(byte) = bytes.next() {
         out.push(match byte {
@@ -257,18 +257,18 @@ mod tests {
     #[test]
     fn c337_a_malformed_url_is_not_changed_and_cannot_name_a_resource() {
         for (name, why) in [
-            ("xdstp:///", Malformed::Path),
-            ("xdstp://a", Malformed::Path),
-            ("xdstp://a/T", Malformed::Path),
-            ("xdstp://a//x", Malformed::Path),
-            ("xdstp://a/T/x#alt=xdstp://b/T/x", Malformed::Fragment),
-            ("xdstp://a/T/%4", Malformed::Escape),
-            ("xdstp://a/T/x?b=%zz&a=1", Malformed::Escape),
+            ("xdstp:///", MalformedUrl::Path),
+            ("xdstp://a", MalformedUrl::Path),
+            ("xdstp://a/T", MalformedUrl::Path),
+            ("xdstp://a//x", MalformedUrl::Path),
+            ("xdstp://a/T/x#alt=xdstp://b/T/x", MalformedUrl::Fragment),
+            ("xdstp://a/T/%4", MalformedUrl::Escape),
+            ("xdstp://a/T/x?b=%zz&a=1", MalformedUrl::Escape),
         ] {
             assert_eq!(canonical(name), name);
             assert_eq!(check(name, "t/T"), Err(why), "{name}");
         }
-        assert_eq!(check("xdstp://a/Other/x", "t/T"), Err(Malformed::Type));
+        assert_eq!(check("xdstp://a/Other/x", "t/T"), Err(MalformedUrl::Type));
         assert_eq!(check("xdstp:///T/x", "t/T"), Ok(()));
         assert_eq!(check("xdstp://a/T/", "t/T"), Ok(()));
     }

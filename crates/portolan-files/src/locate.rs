@@ -42,12 +42,12 @@ fn descend<'n, 't>(resource: &'n Node<'t>, mut path: &str, lists: &mut Lists<'n,
     let mut at = resource.at;
     while let Some((step, rest)) = first_step(path) {
         let next = match step {
-            Step::Name(name) => named(node, name),
-            Step::Key(quoted) => {
+            LocationStep::Name(name) => named(node, name),
+            LocationStep::Key(quoted) => {
                 let entry = node.find(&|entry| format!("{:?}", entry.key) == quoted);
                 entry.map(|entry| (&entry.node, entry.at))
             }
-            Step::Index(index) => {
+            LocationStep::Index(index) => {
                 let elements = lists.entry(node).or_insert_with(|| {
                     let mut elements = Vec::new();
                     node.for_each_element(&mut |element| elements.push(element));
@@ -91,23 +91,23 @@ fn type_of_struct<'n>(node: &'n Node<'_>) -> Option<&'n str> {
     node.field("type_url")?.node.text()
 }
 
-enum Step<'p> {
+enum LocationStep<'p> {
     Name(&'p str),
     Index(usize),
     /// The key of a map, with its quotes and escapes.
     Key(&'p str),
 }
 
-fn first_step(path: &str) -> Option<(Step<'_>, &str)> {
+fn first_step(path: &str) -> Option<(LocationStep<'_>, &str)> {
     let path = path.strip_prefix('.').unwrap_or(path);
     let Some(inner) = path.strip_prefix('[') else {
         let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
-        return (!name.is_empty()).then_some((Step::Name(name), rest));
+        return (!name.is_empty()).then_some((LocationStep::Name(name), rest));
     };
     if inner.starts_with('"') {
         let (quoted, rest) = inner.split_at(inner.find("\"]")? + 1);
-        return Some((Step::Key(quoted), &rest[1..]));
+        return Some((LocationStep::Key(quoted), &rest[1..]));
     }
     let (index, rest) = inner.split_once(']')?;
-    Some((Step::Index(index.parse().ok()?), rest))
+    Some((LocationStep::Index(index.parse().ok()?), rest))
 }

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use portolan_core::{Node, Peer, Standing};
+use portolan_core::{Node, Peer, IdleProgress};
 use portolan_engine::Variant;
 
 use crate::Method;
@@ -30,7 +30,7 @@ pub struct StreamInfo {
     peer: Peer,
     node: Option<Arc<Node>>,
     group: Option<Arc<str>>,
-    standing: Option<Arc<dyn Standing>>,
+    idle_progress: Option<Arc<dyn IdleProgress>>,
     meter: Arc<Meter>,
 }
 
@@ -49,7 +49,7 @@ impl StreamInfo {
             peer,
             node: None,
             group: None,
-            standing: None,
+            idle_progress: None,
             meter,
         }
     }
@@ -70,13 +70,13 @@ impl StreamInfo {
         self.peer = peer;
     }
 
-    pub(crate) fn set_standing(&mut self, standing: Option<Arc<dyn Standing>>) {
-        self.standing = standing;
+    pub(crate) fn set_idle_progress(&mut self, idle_progress: Option<Arc<dyn IdleProgress>>) {
+        self.idle_progress = idle_progress;
     }
 
     /// The progress of the stream as its source sees it, including the publications for which it was not woken.
-    pub(crate) fn standing(&self) -> Option<&dyn Standing> {
-        self.standing.as_deref()
+    pub(crate) fn idle_progress(&self) -> Option<&dyn IdleProgress> {
+        self.idle_progress.as_deref()
     }
 
     /// The number of the stream, which is unique in the process.

@@ -27,10 +27,10 @@ const HISTORY: usize = 32;
 /// assert_eq!(source.snapshot().unwrap().len(), 1);
 /// ```
 #[derive(Clone, Debug, Default)]
-pub struct TestSource(Arc<Mutex<State>>);
+pub struct TestSource(Arc<Mutex<SourceState>>);
 
 #[derive(Debug, Default)]
-struct State {
+struct SourceState {
     publication: Option<Publication>,
     /// Earlier snapshots, newest first.
     history: Vec<Snapshot>,
@@ -125,7 +125,7 @@ impl TestSource {
         self.lock().wakers.len()
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, SourceState> {
         lock(&self.0)
     }
 }

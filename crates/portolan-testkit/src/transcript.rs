@@ -30,12 +30,12 @@ pub struct Transcript {
     now: Duration,
     versions: BTreeMap<TypeUrl, Vec<String>>,
     contents: BTreeMap<(TypeUrl, Name), Vec<String>>,
-    stream: Stream,
+    stream: StreamState,
 }
 
 /// The state of the current stream.
 #[derive(Debug, Default)]
-struct Stream {
+struct StreamState {
     /// Responses without an ACK or NACK.
     open: BTreeSet<(TypeUrl, String)>,
     names: BTreeMap<TypeUrl, BTreeSet<Bytes>>,
@@ -67,7 +67,7 @@ impl Transcript {
     }
 
     pub(crate) fn new_stream(&mut self) {
-        self.stream = Stream::default();
+        self.stream = StreamState::default();
     }
 
     pub(crate) fn set_time(&mut self, now: Duration) {

@@ -273,14 +273,14 @@ fn not_previewed(history: &History, from: ConfigId, to: ConfigId) -> Option<Stri
 /// The reason why a target may not work on all nodes.
 fn doubt(target: &Entry, streams_with_it: usize) -> Option<String> {
     let to = target.json.id;
-    let reception = target.reception?;
-    match (reception.has_ack, reception.has_nack) {
+    let ack_status = target.ack_status?;
+    match (ack_status.has_ack, ack_status.has_nack) {
         (_, true) => Some(format!("nodes have NACKed {to}")),
         (false, _) if streams_with_it == 0 => {
             Some(format!("no node on this replica has ever had {to}"))
         }
-        _ if reception.periods_ago.is_none() => Some(format!("only canaries have had {to}")),
-        _ if reception.is_doubtful_base => Some(format!(
+        _ if ack_status.periods_ago.is_none() => Some(format!("only canaries have had {to}")),
+        _ if ack_status.is_doubtful_base => Some(format!(
             "this replica had withheld {to} from most nodes, so those that have not reconnected yet may never have had it"
         )),
         _ => None,

@@ -14,8 +14,8 @@ pub(crate) fn diagnosis(origins: &Origins, group: &str) -> Option<Diagnosis> {
         return None;
     }
     // Otherwise the NACK is for endpoints or secrets.
-    let mut receptions = steering.receptions(group).into_iter();
-    receptions.find(|past| past.id == placement.served && past.has_nack)?;
+    let mut ack_statuses = steering.ack_statuses(group).into_iter();
+    ack_statuses.find(|past| past.id == placement.served && past.has_nack)?;
     let served = placement.served.to_string();
     let events = steering.status(group)?.events.into_iter();
     let completed = events

@@ -20,16 +20,16 @@ use super::{Diagnosis, DiagnosisKind, Origins};
 
 const MAX_NAMED: usize = 5;
 
-type Names = BTreeSet<Name>;
+type SharedNames = BTreeSet<Name>;
 
 #[derive(Debug, Default)]
-pub(super) struct EmptyClusters(Mutex<Known>);
+pub(super) struct EmptyClusters(Mutex<LastResults>);
 
 /// The results of the last call.
 #[derive(Debug, Default)]
-struct Known {
+struct LastResults {
     /// The assignments without endpoints, or the clusters whose inline assignment has none.
-    by_set: HashMap<ValueId, Arc<Names>>,
+    by_set: HashMap<ValueId, Arc<SharedNames>>,
     /// Only the groups with such a resource.
     by_group: HashMap<String, Search>,
 }
@@ -38,7 +38,7 @@ struct Known {
 struct Search {
     newest: ValueId,
     configurations: Vec<ValueId>,
-    clusters: Names,
+    clusters: SharedNames,
     diagnosis: Option<Diagnosis>,
 }
 
@@ -76,7 +76,7 @@ impl EmptyClusters {
                 known.by_group.extend(earlier.by_group.remove_entry(&group));
                 continue;
             }
-            let mut clusters = Names::new();
+            let mut clusters = SharedNames::new();
             for configuration in &configurations {
                 let inline = empty_in(configuration.set(&CLUSTER));
                 let mut empty = inline.as_deref().cloned().unwrap_or_default();
@@ -121,7 +121,7 @@ impl EmptyClusters {
 
 /// Takes the publications oldest first.
 fn diagnosis(
-    clusters: &Names,
+    clusters: &SharedNames,
     publications: &[PastPublication],
     last: Option<Search>,
     references: &dyn References,
@@ -163,7 +163,7 @@ fn diagnosis(
 ///
 /// Steering's updates reach further back than the stored publications. They have no content, and old ones are merged, so the problem
 /// can be older than this.
-fn unchanged_since(steering: &Steering, group: &str, assignments: &Names) -> Option<SystemTime> {
+fn unchanged_since(steering: &Steering, group: &str, assignments: &SharedNames) -> Option<SystemTime> {
     let updates = steering.updates(group);
     let update = updates.iter().rfind(|update| {
         let is_named = update.names.iter().any(|name| assignments.contains(name));
@@ -174,8 +174,8 @@ fn unchanged_since(steering: &Steering, group: &str, assignments: &Names) -> Opt
     Some(update.last.max(edited).max(served))
 }
 
-fn assignments_of(clusters: &Names, snapshot: &Snapshot, references: &dyn References) -> Names {
-    let mut assignments = Names::new();
+fn assignments_of(clusters: &SharedNames, snapshot: &Snapshot, references: &dyn References) -> SharedNames {
+    let mut assignments = SharedNames::new();
     for name in clusters {
         if let Some(cluster) = snapshot.lookup(&CLUSTER, name).present() {
             assignments.extend(cluster.facts(references).references_to(&ENDPOINT).cloned());
@@ -186,15 +186,15 @@ fn assignments_of(clusters: &Names, snapshot: &Snapshot, references: &dyn Refere
 
 /// The last publication that emptied some of these clusters, or began to send them requests. Also returns those clusters.
 fn onset<'a>(
-    clusters: &Names,
+    clusters: &SharedNames,
     publications: &'a [PastPublication],
     references: &dyn References,
-) -> Option<(&'a PastPublication, Names)> {
-    let mut newer = None::<(&PastPublication, Names)>;
-    let mut used = Names::new();
+) -> Option<(&'a PastPublication, SharedNames)> {
+    let mut newer = None::<(&PastPublication, SharedNames)>;
+    let mut used = SharedNames::new();
     for past in publications.iter().rev() {
         let snapshot = past.snapshot();
-        let has_same_users = |(newer, _): &(&PastPublication, Names)| {
+        let has_same_users = |(newer, _): &(&PastPublication, SharedNames)| {
             let ids = users(snapshot).map(ResourceSet::id);
             ids.eq(users(newer.snapshot()).map(ResourceSet::id))
         };
@@ -242,8 +242,8 @@ fn users(configuration: &Snapshot) -> impl Iterator<Item = &ResourceSet> {
         .map(|(_, set)| set)
 }
 
-fn used_among(clusters: &Names, configuration: &Snapshot, references: &dyn References) -> Names {
-    let mut used = Names::new();
+fn used_among(clusters: &SharedNames, configuration: &Snapshot, references: &dyn References) -> SharedNames {
+    let mut used = SharedNames::new();
     for resource in users(configuration).flat_map(ResourceSet::iter) {
         if used.len() == clusters.len() {
             break;
@@ -260,11 +260,11 @@ fn used_among(clusters: &Names, configuration: &Snapshot, references: &dyn Refer
 
 /// The EDS clusters that have these assignments.
 fn clusters_of(
-    assignments: &Names,
+    assignments: &SharedNames,
     configuration: &Snapshot,
     references: &dyn References,
-) -> Names {
-    let mut clusters = Names::new();
+) -> SharedNames {
+    let mut clusters = SharedNames::new();
     let set = configuration.set(&CLUSTER);
     for cluster in set.into_iter().flat_map(ResourceSet::iter) {
         let facts = cluster.facts(references);
@@ -276,7 +276,7 @@ fn clusters_of(
     clusters
 }
 
-fn without_endpoints(set: &ResourceSet, references: &dyn References) -> Names {
+fn without_endpoints(set: &ResourceSet, references: &dyn References) -> SharedNames {
     let empty = set
         .iter()
         .filter(|resource| lists_no_endpoints(resource, references));

@@ -12,11 +12,11 @@ use portolan_server::StatusRegistry;
 use super::{Diagnosis, DiagnosisKind, Origins};
 
 #[derive(Debug, Default)]
-pub(super) struct UnreportedClusters(Mutex<Known>);
+pub(super) struct UnreportedClusters(Mutex<LastUnreported>);
 
 /// The result of the last call, so that only a changed set is read.
 #[derive(Debug, Default)]
-struct Known {
+struct LastUnreported {
     by_set: HashMap<ValueId, Vec<Name>>,
     /// Since when each group has such clusters.
     since: HashMap<String, SystemTime>,
@@ -32,7 +32,7 @@ impl UnreportedClusters {
         }
         let snapshots = store.snapshots();
         let mut known = lock(&self.0);
-        let mut seen = Known::default();
+        let mut seen = LastUnreported::default();
         let mut diagnoses = Vec::new();
         for (group, snapshot) in snapshots {
             let Some(clusters) = snapshot.set(&CLUSTER) else {

@@ -13,8 +13,8 @@ impl History {
     /// node was sent the row's configuration.
     pub(super) fn base(&self, rows: &[Row<'_>], position: usize) -> Option<&Entry> {
         let entry = rows[position].entry;
-        let reception = entry.reception?;
-        let is_answered = reception.has_ack || reception.has_nack;
+        let ack_status = entry.ack_status?;
+        let is_answered = ack_status.has_ack || ack_status.has_nack;
         if !is_answered && !entry.json.served && !entry.json.on_canaries {
             return None;
         }
@@ -56,7 +56,7 @@ impl History {
 
     /// Whether nodes have NACKed a configuration, and none has ACKed it.
     pub(super) fn was_only_nacked(&self, id: ConfigId) -> bool {
-        let mut receptions = self.receptions.iter();
-        receptions.any(|past| past.id == id && past.has_nack && !past.has_ack)
+        let mut ack_statuses = self.ack_statuses.iter();
+        ack_statuses.any(|past| past.id == id && past.has_nack && !past.has_ack)
     }
 }

@@ -33,7 +33,7 @@ use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
 use portolan_server::Blocking;
 use portolan_steering::{
-    ConfigId, GroupStatus, ModelChange, QuarantineStatus, Reception, Steering,
+    ConfigId, GroupStatus, ModelChange, QuarantineStatus, ConfigAckStatus, Steering,
 };
 
 pub(crate) use self::difference::{Contents, Types};
@@ -95,8 +95,8 @@ impl Histories {
             .and_then(|store| store.configurations(group));
         let published = published.unwrap_or_default();
         let steering = self.steering.as_ref();
-        let receptions = steering
-            .map(|steering| steering.receptions(group))
+        let ack_statuses = steering
+            .map(|steering| steering.ack_statuses(group))
             .unwrap_or_default();
         let placement = steering.and_then(|steering| steering.placement(group));
         let steered = self.steering.as_ref().and_then(|steering| {
@@ -104,7 +104,7 @@ impl Histories {
             Some(Entry::all_steered(
                 steering,
                 &status,
-                &receptions,
+                &ack_statuses,
                 &published,
             ))
         });
@@ -123,7 +123,7 @@ impl Histories {
                 .unwrap_or_default(),
             kept: kept.unwrap_or_default(),
             name: group.to_owned(),
-            receptions,
+            ack_statuses,
             other_model: placement.and_then(|placement| placement.other_model),
             other_replicas: self.other_replicas(),
             steered: steered.is_some(),
@@ -151,7 +151,7 @@ pub(crate) struct History {
     /// See [`Steering::kept_configs`].
     kept: BTreeMap<Option<ConfigId>, usize>,
     /// Also of the configurations whose content only other replicas have. Empty without steering.
-    receptions: Vec<Reception>,
+    ack_statuses: Vec<ConfigAckStatus>,
     /// The model of the other replicas, if this replica lags.
     other_model: Option<ConfigId>,
     other_replicas: Option<String>,
@@ -163,7 +163,7 @@ pub(crate) struct Entry {
     pub(crate) snapshot: Snapshot,
     group: String,
     /// `None` without steering.
-    pub(crate) reception: Option<Reception>,
+    pub(crate) ack_status: Option<ConfigAckStatus>,
     steering: Option<Steering>,
 }
 
@@ -258,7 +258,7 @@ impl Entry {
     fn all_steered(
         steering: &Steering,
         status: &GroupStatus,
-        receptions: &[Reception],
+        ack_statuses: &[ConfigAckStatus],
         published: &[PastPublication],
     ) -> Vec<Self> {
         let rollout = status.rollout.as_ref();
@@ -266,9 +266,9 @@ impl Entry {
             let mut published = published.iter().rev();
             let publication =
                 published.find(|past| steering.config_id(past.snapshot()) == config.id);
-            let reception = receptions
+            let ack_status = ack_statuses
                 .iter()
-                .find(|reception| reception.id == config.id)
+                .find(|ack_status| ack_status.id == config.id)
                 .copied();
             let json = ConfigurationJson {
                 id: config.id,
@@ -280,17 +280,17 @@ impl Entry {
                 on_canaries: rollout.is_some_and(|rollout| rollout.to == config.id),
                 overtaken: rollout.is_some_and(|rollout| rollout.overtaken.contains(&config.id)),
                 denied: config.is_denied,
-                reached: reception.map(|reception| {
-                    match (reception.has_ack, reception.periods_ago) {
+                reached: ack_status.map(|ack_status| {
+                    match (ack_status.has_ack, ack_status.periods_ago) {
                         (false, _) => Reach::None,
-                        (true, Some(_)) if !reception.has_nack => Reach::All,
+                        (true, Some(_)) if !ack_status.has_nack => Reach::All,
                         (true, _) => Reach::Some,
                     }
                 }),
                 omitted: config.omitted,
                 first_changes: Vec::new(),
                 nodes: None,
-                was_nacked: reception.is_some_and(|reception| reception.has_nack),
+                was_nacked: ack_status.is_some_and(|ack_status| ack_status.has_nack),
                 repeated: false,
                 replaced: None,
                 changes: None,
@@ -300,7 +300,7 @@ impl Entry {
                 json,
                 snapshot: steering.configuration(&status.name, config.id)?,
                 group: status.name.clone(),
-                reception,
+                ack_status,
                 steering: Some(steering.clone()),
             })
         });
@@ -339,7 +339,7 @@ impl Entry {
                 json,
                 snapshot: past.snapshot().clone(),
                 group: group.to_owned(),
-                reception: None,
+                ack_status: None,
                 steering: None,
             });
         }
@@ -347,7 +347,7 @@ impl Entry {
     }
 
     fn stand_in(&self) -> Option<ConfigId> {
-        self.reception?.stand_in
+        self.ack_status?.stand_in
     }
 
     /// The configuration that a rollback to this entry sends, if the nodes had it without quarantined parts.
@@ -362,7 +362,7 @@ impl Entry {
             },
             snapshot: steering.configuration(&self.group, id)?,
             group: self.group.clone(),
-            reception: self.reception,
+            ack_status: self.ack_status,
             steering: Some(steering),
         })
     }

@@ -165,7 +165,7 @@ impl<'a> Suspects<'a> {
 
 impl Entry {
     fn was_only_acked(&self) -> bool {
-        self.reception
+        self.ack_status
             .is_some_and(|past| past.has_ack && !past.has_nack)
     }
 }

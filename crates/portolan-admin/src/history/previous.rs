@@ -3,7 +3,7 @@
 //! The fleet has had `v1`, `v2` and `bad`. The source of one replica has skipped `v2`, and that of another one is stuck at `v1`. Both
 //! must choose `v2`. The rules therefore read the periods and the model that the replicas share, and not the entries of this replica.
 
-use portolan_steering::{ConfigId, Reception};
+use portolan_steering::{ConfigId, ConfigAckStatus};
 
 use super::{Entry, History, MIN_PREFIX};
 use crate::reply::Problem;
@@ -41,10 +41,10 @@ impl History {
     fn best_before(&self, model: ConfigId) -> Option<ConfigId> {
         // A node that NACKs all recent configurations must not send the group back to the time before them.
         let is_nack_lasting = self
-            .receptions
+            .ack_statuses
             .iter()
             .any(|past| past.id == model && past.has_nack);
-        let rank = |past: &Reception| {
+        let rank = |past: &ConfigAckStatus| {
             // For the nodes, the removal of a quarantined change from the source changes nothing.
             let is_model = past.id == model || past.stand_in == Some(model);
             let is_entry = self.entries.iter().any(|entry| entry.json.id == past.id);
@@ -56,13 +56,13 @@ impl History {
             let is_untested = !past.has_ack && !past.had_no_nodes;
             Some(((is_untested, is_nacked, past.periods_ago?), past.id))
         };
-        let ranked = self.receptions.iter().filter_map(rank);
+        let ranked = self.ack_statuses.iter().filter_map(rank);
         Some(ranked.min_by_key(|(rank, _)| *rank)?.1)
     }
 
     /// The configuration in the record whose id starts with this text.
     pub(super) fn served_elsewhere(&self, start: &str) -> Option<ConfigId> {
-        let shared = self.receptions.iter().filter(|past| past.is_in_record);
+        let shared = self.ack_statuses.iter().filter(|past| past.is_in_record);
         let mut ids = shared.map(|past| past.id);
         ids.find(|id| start.len() >= MIN_PREFIX && id.to_string().starts_with(start))
     }

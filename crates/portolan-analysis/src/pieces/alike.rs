@@ -96,7 +96,7 @@ impl Pieces<'_> {
     }
 
     fn effects(&self) -> Arc<Effects> {
-        self.answers().effects.get(&(), || self.find_effects())
+        self.comparison_cache().effects.get(&(), || self.find_effects())
     }
 
     fn find_effects(&self) -> Effects {
@@ -163,7 +163,7 @@ impl Pieces<'_> {
         if let Some(container) = changed.first().and_then(|piece| self.container(piece)) {
             let claims_differ = changed
                 .iter()
-                .any(|member| self.claims_of(OLD, member) != self.claims_of(NEW, member));
+                .any(|member| self.match_keys_of(OLD, member) != self.match_keys_of(NEW, member));
             if claims_differ {
                 // Requests move between members. If it is unknown between which, the whole resource is affected.
                 let exchange = exchanges

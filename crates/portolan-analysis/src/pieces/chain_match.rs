@@ -5,14 +5,14 @@
 //! `*.example` with the protocols `h2` and `http/1.1` make four combinations. One of them collides with a chain for `.example` and `h2`.
 //!
 //! The checks of `portolan-consistency` and the blame compare the same combinations, so a finding about a collision leads to the chain
-//! that caused it. Mixtures compare whole lists instead, with one [`Claim`] for each server name.
+//! that caused it. Mixtures compare whole lists instead, with one [`MatchKey`] for each server name.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use portolan_core::internal::protobuf::{self, Value, Wire};
 
-use super::claims::Claim;
+use super::match_keys::MatchKey;
 use crate::references::schema::chain_match::{
     ADDRESS_PREFIX, APPLICATION_PROTOCOLS, DESTINATION_PORT, DESTINATION_RANGES, PREFIX_LEN,
     RANGES, SERVER_NAMES, SOURCE_PORTS, SOURCE_TYPE, TRANSPORT_PROTOCOL, UNIMPLEMENTED,
@@ -23,7 +23,7 @@ use crate::wire;
 /// The normalized `filter_chain_match` of a filter chain.
 #[derive(Debug, Default)]
 pub struct ChainMatch {
-    /// Never empty. Each name has the form of [`Claim::name`].
+    /// Never empty. Each name has the form of [`MatchKey::name`].
     server_names: Vec<Vec<u8>>,
     /// The values of the other criteria by their field numbers. Each value is an encoded field, so that a placeholder can have it
     /// too. Values that Envoy treats alike have the same bytes, and a value that matches all connections has none.
@@ -45,13 +45,13 @@ impl ChainMatch {
         matched
     }
 
-    /// The match that a claim stands for.
-    pub(super) fn of_claim(claim: &Claim) -> Self {
+    /// The match that a match key stands for.
+    pub(super) fn of_match_key(match_key: &MatchKey) -> Self {
         let mut matched = Self::default();
-        matched.server_names.push(claim.name.clone());
-        matched.add_fields(&claim.destination.port);
-        matched.add_fields(&claim.destination.ranges);
-        matched.add_fields(&claim.detail);
+        matched.server_names.push(match_key.name.clone());
+        matched.add_fields(&match_key.destination.port);
+        matched.add_fields(&match_key.destination.ranges);
+        matched.add_fields(&match_key.detail);
         matched
     }
 
@@ -68,30 +68,30 @@ impl ChainMatch {
         lengths.fold(self.server_names.len(), usize::saturating_mul)
     }
 
-    /// One claim for each combination. A list that would raise their number above `max` counts as a single value, except for the
+    /// One match key for each combination. A list that would raise their number above `max` counts as a single value, except for the
     /// server names.
     #[must_use]
-    pub fn claims(self, max: usize) -> Vec<Claim> {
-        let mut claims = Vec::new();
+    pub fn match_keys(self, max: usize) -> Vec<MatchKey> {
+        let mut match_keys = Vec::new();
         for name in self.server_names {
-            claims.push(Claim {
+            match_keys.push(MatchKey {
                 name,
-                ..Claim::default()
+                ..MatchKey::default()
             });
         }
         for (number, mut values) in self.criteria {
             // The order of a list has no meaning.
             values.sort_unstable();
-            if claims.len().saturating_mul(values.len()) > max {
+            if match_keys.len().saturating_mul(values.len()) > max {
                 values = joined(values);
             }
-            for shorter in std::mem::take(&mut claims) {
+            for shorter in std::mem::take(&mut match_keys) {
                 for value in &values {
-                    claims.push(with_value(shorter.clone(), number, value));
+                    match_keys.push(with_value(shorter.clone(), number, value));
                 }
             }
         }
-        claims
+        match_keys
     }
 
     fn add_fields(&mut self, message: &[u8]) {
@@ -167,18 +167,18 @@ fn joined(mut values: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     values
 }
 
-fn with_value(mut claim: Claim, number: u32, field: &[u8]) -> Claim {
+fn with_value(mut match_key: MatchKey, number: u32, field: &[u8]) -> MatchKey {
     if number == DESTINATION_PORT.1 {
-        claim.destination.port.extend_from_slice(field);
+        match_key.destination.port.extend_from_slice(field);
     } else if number == DESTINATION_RANGES.1 {
-        claim.destination.ranges.extend_from_slice(field);
+        match_key.destination.ranges.extend_from_slice(field);
     } else {
-        claim.detail.extend_from_slice(field);
+        match_key.detail.extend_from_slice(field);
     }
-    claim
+    match_key
 }
 
-/// `addFilterChainForServerNames` stores a chain without names under the empty name, and `*.example` under `.example`. A claim has
+/// `addFilterChainForServerNames` stores a chain without names under the empty name, and `*.example` under `.example`. A match key has
 /// the forms with a star.
 fn server_name(name: &[u8]) -> Vec<u8> {
     let mut normalized = name.to_ascii_lowercase();

@@ -1,7 +1,7 @@
 //! Closes virtual hosts and filter chains whose old version must not serve any longer.
 //!
 //! The closed version of the host `blog` is named `portolan.withheld/blog`, and has its domains but no routes. It still counts as the
-//! piece `blog`. It therefore keeps its claims like any published member, and stays closed for as long as the piece is held, also in a store.
+//! piece `blog`. It therefore keeps its match keys like any published member, and stays closed for as long as the piece is held, also in a store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use portolan_core::internal::protobuf;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource};
 
-use super::claims::{Claim, requests};
+use super::match_keys::{MatchKey, requests};
 use super::divided::{self, Divided, Member};
 use super::mix::placeholder_host;
 use super::piece::CLOSED;
@@ -83,22 +83,22 @@ impl Pieces<'_> {
     ///
     /// The change may remove a strict host because the new version of the wildcard has its rule. The placeholder for such a domain is
     /// another host in the next change too, so it remains while the wildcard is stale.
-    fn inherited_domains(&self, routes: &Piece, stale: &[&Piece]) -> Vec<Claim> {
+    fn inherited_domains(&self, routes: &Piece, stale: &[&Piece]) -> Vec<MatchKey> {
         let has_wildcard = |host: &&Piece| {
-            let claims = self.claims_of(NEW, host);
-            claims.iter().any(|claim| claim.name.contains(&b'*'))
+            let match_keys = self.match_keys_of(NEW, host);
+            match_keys.iter().any(|match_key| match_key.name.contains(&b'*'))
         };
         if routes.type_url != ROUTE || !stale.iter().any(has_wildcard) {
             return Vec::new();
         }
         let sides = [OLD, NEW].map(|side| self.claims_if(side, routes, |_| true));
         let mut lost = Vec::from_iter(sides[OLD].iter());
-        lost.retain(|(claim, owners)| {
-            sides[NEW].owners(claim).is_none() && !stale.iter().any(|host| owners.contains(host))
+        lost.retain(|(match_key, owners)| {
+            sides[NEW].owners(match_key).is_none() && !stale.iter().any(|host| owners.contains(host))
         });
         let mut lost = BTreeMap::from_iter(
             lost.into_iter()
-                .map(|(claim, _)| (claim.name.clone(), claim)),
+                .map(|(match_key, _)| (match_key.name.clone(), match_key)),
         );
         let Some(requests) = requests(&sides) else {
             // There are too many wildcards to find the heir of each domain.
@@ -155,8 +155,8 @@ fn closed_version(resource: &Piece, name: &Name, open: &Member) -> Member {
         format!("{CLOSED}{name}").as_bytes(),
         &mut body,
     );
-    for claim in protobuf::repeated(&open.body, claims_field.1) {
-        put_bytes(claims_field.1, claim, &mut body);
+    for match_key in protobuf::repeated(&open.body, claims_field.1) {
+        put_bytes(claims_field.1, match_key, &mut body);
     }
     Member {
         number: open.number,

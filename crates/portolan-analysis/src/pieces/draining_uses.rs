@@ -21,7 +21,7 @@ use portolan_core::{Name, Reference, Resource, TypeUrl};
 
 use super::exposure::prefixes::{Mark, Prefixes};
 use super::exposure::route::Route;
-use super::forwarding::{Forwarder, Forwarding, Selection, chain_keys};
+use super::forwarding::{Forwarder, Forwarding, Selector, chain_keys};
 use super::paths::Depth;
 use super::{NEW, OLD, Piece, Pieces};
 use crate::references::addresses;
@@ -74,7 +74,7 @@ impl Pieces<'_> {
     #[must_use]
     pub fn draining_uses(&self) -> Arc<DrainingUses> {
         let find = || self.find_draining_uses();
-        self.answers().draining_uses.get(&(), find)
+        self.comparison_cache().draining_uses.get(&(), find)
     }
 
     fn find_draining_uses(&self) -> DrainingUses {
@@ -196,7 +196,7 @@ impl Pieces<'_> {
         let has_other_destination = targets.any(|url| [CLUSTER, ROUTE, SCOPED_ROUTE].contains(url));
         if !clusters.is_empty() || has_inline_routes || has_other_destination {
             uses.forwarding.forwarders.push(Forwarder {
-                selects: Selection::Connections,
+                selects: Selector::Connections,
                 names: chain_keys(chain, places)?,
                 clusters,
             });
@@ -276,7 +276,7 @@ impl Pieces<'_> {
 
 /// The requests that the new routes and chains get.
 struct Successors<'a> {
-    all: BTreeSet<(&'a Selection, &'a [u8])>,
+    all: BTreeSet<(&'a Selector, &'a [u8])>,
     /// The keys of the chains with a TCP proxy.
     proxies: BTreeSet<&'a [u8]>,
 }
@@ -288,7 +288,7 @@ impl<'a> Successors<'a> {
         for forwarder in forwarders {
             let names = forwarder.names.iter().map(Vec::as_slice);
             all.extend(names.clone().map(|name| (&forwarder.selects, name)));
-            if forwarder.selects == Selection::Connections && !forwarder.clusters.is_empty() {
+            if forwarder.selects == Selector::Connections && !forwarder.clusters.is_empty() {
                 proxies.extend(names);
             }
         }
@@ -296,16 +296,16 @@ impl<'a> Successors<'a> {
     }
 
     fn has_one_for(&self, old: &Forwarder) -> bool {
-        let is_route = old.selects != Selection::Connections;
+        let is_route = old.selects != Selector::Connections;
         old.names.iter().any(|name| {
             self.all.contains(&(&old.selects, name.as_slice()))
-                || (is_route && self.all.contains(&(&Selection::MatchTree, name.as_slice())))
+                || (is_route && self.all.contains(&(&Selector::MatchTree, name.as_slice())))
         })
     }
 
     fn has_proxy_for(&self, old: &Forwarder) -> bool {
         let mut keys = old.names.iter();
-        old.selects == Selection::Connections
+        old.selects == Selector::Connections
             && keys.any(|key| self.proxies.contains(key.as_slice()))
     }
 }
@@ -370,7 +370,7 @@ impl<'a> EditedRoutes<'a> {
 
 /// The starts of the paths that a route can match. Empty for a chain or a match tree.
 fn prefixes_of(forwarder: &Forwarder) -> Vec<Vec<u8>> {
-    let Selection::Match(matcher) = &forwarder.selects else {
+    let Selector::Match(matcher) = &forwarder.selects else {
         return Vec::new();
     };
     let mut route = Vec::new();

@@ -1,16 +1,16 @@
-//! Finds the members of a resource that take requests from each other when their claims change.
+//! Finds the members of a resource that take requests from each other when their match keys change.
 //!
 //! Say a change moves the domain `a.example` from the virtual host `x` to the host `y`, and `y` must wait. The mixture of the
 //! new `x` and the old `y` has no host for `a.example`, although both versions have one. `conflicts` tries one name for each
-//! set of claims, finds this one, and returns `x`. With the old `x`, each name selects the same host as in the old version.
+//! set of match keys, finds this one, and returns `x`. With the old `x`, each name selects the same host as in the old version.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{LISTENER, ROUTE};
 
-use super::claims::{
-    Bucket, Claim, Claims, DEFAULT_DETAIL, Destination, MovedDestinations, default_claim,
+use super::match_keys::{
+    Bucket, MatchKey, MatchKeys, DEFAULT_DETAIL, Destination, MovedDestinations, default_match_key,
     owners_of_moved_destinations, requests,
 };
 use super::{NEW, OLD, Piece, Pieces, STAND_IN};
@@ -25,9 +25,9 @@ pub(super) enum Age {
     Both,
 }
 
-/// The claims of one resource while some of its members wait.
+/// The match keys of one resource while some of its members wait.
 struct Mixture<'a> {
-    mixed: &'a Claims,
+    mixed: &'a MatchKeys,
     placeholder: &'a Piece,
     age: &'a dyn Fn(&Piece) -> Age,
 }
@@ -44,29 +44,29 @@ struct Outcome<'a> {
 }
 
 impl Pieces<'_> {
-    /// The members of a resource that claim a domain or a match of another member, except the one that had it before. Each comes
+    /// The members of a resource that match key a domain or a match of another member, except the one that had it before. Each comes
     /// with one such domain or server name in lower case, unless it is a filter chain without server names.
     #[must_use]
     pub fn usurpers(&self, resource: &Piece) -> Vec<(Piece, Option<String>)> {
         if self.has_rest_field(resource, CHAIN_MATCHER.1) {
-            // A matcher selects chains by their names, so their claims do not count.
+            // A matcher selects chains by their names, so their match keys do not count.
             return Vec::new();
         }
-        let [before, after] = [OLD, NEW].map(|side| self.claims(side, resource).combinations());
+        let [before, after] = [OLD, NEW].map(|side| self.match_keys(side, resource).combinations());
         let mut usurpers = BTreeMap::new();
-        for (claim, owners) in after.iter() {
+        for (match_key, owners) in after.iter() {
             if owners.len() < 2 {
                 continue;
             }
-            let former_owners = before.owners(&claim);
-            let has_name = resource.type_url != LISTENER || !matches!(&claim.name[..], b"" | b"*");
+            let former_owners = before.owners(&match_key);
+            let has_name = resource.type_url != LISTENER || !matches!(&match_key.name[..], b"" | b"*");
             for owner in owners {
                 let had_claim = former_owners.is_some_and(|former| former.contains(owner));
                 if had_claim || usurpers.contains_key(owner) {
                     continue;
                 }
                 let name = if has_name {
-                    Some(String::from_utf8_lossy(&claim.name).into_owned())
+                    Some(String::from_utf8_lossy(&match_key.name).into_owned())
                 } else {
                     None
                 };
@@ -91,7 +91,7 @@ impl Pieces<'_> {
             return Some(BTreeMap::new());
         }
         let waits = |piece: &Piece| age(piece) == Age::Old;
-        let sides = [OLD, NEW].map(|side| self.claims(side, resource));
+        let sides = [OLD, NEW].map(|side| self.match_keys(side, resource));
         let mut conflicts = BTreeMap::new();
         if sides[OLD] == sides[NEW] {
             return Some(conflicts);
@@ -104,8 +104,8 @@ impl Pieces<'_> {
             return None;
         }
         let placeholder = resource.with_member(STAND_IN);
-        for (claim, _) in closed.iter() {
-            mixed.add(&claim, &placeholder);
+        for (match_key, _) in closed.iter() {
+            mixed.add(&match_key, &placeholder);
         }
         let mixture = Mixture {
             mixed: &mixed,
@@ -188,22 +188,22 @@ impl Pieces<'_> {
         })
     }
 
-    /// The claims of a resource that need a placeholder, because another member would get their requests.
-    pub(super) fn to_close(&self, resource: &Piece, waits: &dyn Fn(&Piece) -> bool) -> Vec<Claim> {
-        let sides = [OLD, NEW].map(|side| self.claims(side, resource));
+    /// The match keys of a resource that need a placeholder, because another member would get their requests.
+    pub(super) fn to_close(&self, resource: &Piece, waits: &dyn Fn(&Piece) -> bool) -> Vec<MatchKey> {
+        let sides = [OLD, NEW].map(|side| self.match_keys(side, resource));
         let Some((mixed, closed)) = self.mixed_claims(&sides, waits) else {
             return Vec::new();
         };
-        let has_wildcard = mixed.iter().any(|(claim, _)| claim.name.contains(&b'*'));
+        let has_wildcard = mixed.iter().any(|(match_key, _)| match_key.name.contains(&b'*'));
         let mut needed = closed.with_combinations();
-        needed.retain(|(claim, _)| {
-            let may_reach_other_destination = mixed.has_other_destination(&claim.destination);
+        needed.retain(|(match_key, _)| {
+            let may_reach_other_destination = mixed.has_other_destination(&match_key.destination);
             // `select` reads a wildcard as a plain name, so it misses the wildcards that overlap with this one.
-            let may_reach_wildcard = has_wildcard && claim.name.contains(&b'*');
+            let may_reach_wildcard = has_wildcard && match_key.name.contains(&b'*');
             may_reach_other_destination
                 || may_reach_wildcard
                 || !mixed
-                    .select(&claim.destination, &claim.name)
+                    .select(&match_key.destination, &match_key.name)
                     .bucket
                     .is_empty()
         });
@@ -233,32 +233,32 @@ impl Pieces<'_> {
         Some(found)
     }
 
-    /// The claims of the mixture, and the new claims that only waiting members make.
+    /// The match keys of the mixture, and the new match keys that only waiting members make.
     ///
     /// `None` if a placeholder would [collide with a kept chain](collides_with_kept).
     fn mixed_claims(
         &self,
-        sides: &[Claims; 2],
+        sides: &[MatchKeys; 2],
         waits: &dyn Fn(&Piece) -> bool,
-    ) -> Option<(Claims, Claims)> {
-        let mut mixed = Claims::default();
+    ) -> Option<(MatchKeys, MatchKeys)> {
+        let mut mixed = MatchKeys::default();
         for side in [OLD, NEW] {
-            for (claim, owners) in sides[side].iter() {
+            for (match_key, owners) in sides[side].iter() {
                 for owner in owners {
                     let source = if waits(owner) { OLD } else { NEW };
                     if side == source {
-                        mixed.add(&claim, owner);
+                        mixed.add(&match_key, owner);
                     }
                 }
             }
         }
-        let mut closed = Claims::default();
+        let mut closed = MatchKeys::default();
         if !self.rules.adds_placeholders {
             return Some((mixed, closed));
         }
-        for (mut claim, owners) in sides[NEW].iter() {
+        for (mut match_key, owners) in sides[NEW].iter() {
             let has_other_owner =
-                sides[OLD].owners(&claim).is_some() || mixed.owners(&claim).is_some();
+                sides[OLD].owners(&match_key).is_some() || mixed.owners(&match_key).is_some();
             if has_other_owner {
                 continue;
             }
@@ -266,21 +266,21 @@ impl Pieces<'_> {
             // rejects a duplicate domain).
             let can_close = owners
                 .iter()
-                .all(|owner| owner.member.is_some() && claim.is_valid_in(owner));
+                .all(|owner| owner.member.is_some() && match_key.is_valid_in(owner));
             if !can_close {
                 continue;
             }
             // A placeholder that alone has its destination or name must close all of it. Envoy would give the rest to the default chain
             // (`FilterChainManagerImpl::findFilterChain`).
-            if claim.name != b"*" && mixed.bucket(&claim.destination, &claim.name).is_none() {
-                claim.detail.clear();
+            if match_key.name != b"*" && mixed.bucket(&match_key.destination, &match_key.name).is_none() {
+                match_key.detail.clear();
             }
-            let shares_destination = claim.destination == Destination::default()
-                || mixed.has_destination(&claim.destination);
-            let covers_destination = claim.name == b"*" && claim.detail.is_empty();
+            let shares_destination = match_key.destination == Destination::default()
+                || mixed.has_destination(&match_key.destination);
+            let covers_destination = match_key.name == b"*" && match_key.detail.is_empty();
             if shares_destination || covers_destination {
                 for owner in owners {
-                    closed.add(&claim, owner);
+                    closed.add(&match_key, owner);
                 }
             }
         }
@@ -295,36 +295,36 @@ impl Pieces<'_> {
 ///
 /// A placeholder for only the other combinations could take clients from a wider entry of that version. Without a placeholder, they
 /// could reach another chain.
-fn collides_with_kept(closed: &Claims, mixed: &Claims, waits: &dyn Fn(&Piece) -> bool) -> bool {
+fn collides_with_kept(closed: &MatchKeys, mixed: &MatchKeys, waits: &dyn Fn(&Piece) -> bool) -> bool {
     if closed.is_empty() {
         return false;
     }
     let taken = mixed.combinations();
-    let is_kept = |claim: &Claim| taken.owners(claim).into_iter().flatten().any(waits);
+    let is_kept = |match_key: &MatchKey| taken.owners(match_key).into_iter().flatten().any(waits);
     closed
         .combinations()
         .iter()
-        .any(|(claim, _)| is_kept(&claim))
+        .any(|(match_key, _)| is_kept(&match_key))
 }
 
-/// The claims for placeholders, given with their combinations. If a newcomer's list overlaps with that of another chain, its
+/// The match keys for placeholders, given with their combinations. If a newcomer's list overlaps with that of another chain, its
 /// placeholders get only the free combinations.
-fn without_collisions(needed: Vec<(Claim, Vec<Claim>)>, mixed: &Claims) -> Vec<Claim> {
+fn without_collisions(needed: Vec<(MatchKey, Vec<MatchKey>)>, mixed: &MatchKeys) -> Vec<MatchKey> {
     if needed.is_empty() {
         return Vec::new();
     }
-    let mut taken = BTreeSet::from_iter(mixed.combinations().iter().map(|(claim, _)| claim));
-    let mut claims = Vec::new();
-    for (claim, mut combinations) in needed {
+    let mut taken = BTreeSet::from_iter(mixed.combinations().iter().map(|(match_key, _)| match_key));
+    let mut match_keys = Vec::new();
+    for (match_key, mut combinations) in needed {
         let count = combinations.len();
         combinations.retain(|combination| taken.insert(combination.clone()));
         if combinations.len() == count {
-            claims.push(claim);
+            match_keys.push(match_key);
         } else {
-            claims.append(&mut combinations);
+            match_keys.append(&mut combinations);
         }
     }
-    claims
+    match_keys
 }
 
 impl Mixture<'_> {
@@ -337,7 +337,7 @@ impl Mixture<'_> {
                     let bucket = self.mixed.bucket(outcome.destination, name);
                     bucket.is_some_and(|bucket| bucket.contains_key(old_detail))
                 }
-                _ => self.mixed.owners(&default_claim()).is_some(),
+                _ => self.mixed.owners(&default_match_key()).is_some(),
             })
     }
 }

@@ -30,7 +30,7 @@ const PROXY_CLUSTERS: [At; 2] = [At("cluster", 2), At("weighted_clusters", 10)];
 /// A route or a filter chain that passes requests on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Forwarder {
-    pub(super) selects: Selection,
+    pub(super) selects: Selector,
     /// The domains of a route's host, or the [keys](chain_keys) of a chain. Two forwarders can get the same requests if they share one.
     pub(super) names: Vec<Vec<u8>>,
     /// Empty for a chain that is no TCP proxy, and for a route that chooses its cluster at run time.
@@ -38,7 +38,7 @@ pub(super) struct Forwarder {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Selection {
+pub(super) enum Selector {
     /// The encoded match of a route.
     Match(Vec<u8>),
     /// The match tree of a host, whose routes can have any match.
@@ -92,7 +92,7 @@ impl Forwarding {
         let domains = Vec::from_iter(domains.map(<[u8]>::to_ascii_lowercase));
         if wire::get_bytes(host, HOST_MATCHER.1)?.is_some() {
             self.forwarders.push(Forwarder {
-                selects: Selection::MatchTree,
+                selects: Selector::MatchTree,
                 names: domains.clone(),
                 clusters: Vec::new(),
             });
@@ -103,7 +103,7 @@ impl Forwarding {
                 let mut clusters = Vec::new();
                 let rest = take_clusters(action, NAMED_CLUSTERS, &mut clusters)?;
                 self.forwarders.push(Forwarder {
-                    selects: Selection::Match(matcher.to_vec()),
+                    selects: Selector::Match(matcher.to_vec()),
                     names: domains.clone(),
                     clusters,
                 });

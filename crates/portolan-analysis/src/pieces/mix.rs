@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Name, Reference, Resource, ResourceSet, ResourceSetEdit, Snapshot, TypeUrl};
 
-use super::claims::Claim;
+use super::match_keys::MatchKey;
 use super::divided::{self, Member};
 use super::{NEW, OLD, Piece, Pieces, STAND_IN, decides};
 use crate::references::schema::chain_match::SERVER_NAMES;
@@ -100,8 +100,8 @@ impl Pieces<'_> {
         }
         let closed = self.to_close(resource, &|piece| held.contains(piece));
         if resource.type_url == LISTENER {
-            for (position, claim) in closed.iter().enumerate() {
-                let (name, chain) = placeholder_chain(position, claim);
+            for (position, match_key) in closed.iter().enumerate() {
+                let (name, chain) = placeholder_chain(position, match_key);
                 members.insert(name, vec![chain]);
             }
         } else if !closed.is_empty() {
@@ -116,11 +116,11 @@ impl Pieces<'_> {
 }
 
 /// A virtual host without routes answers 404.
-pub(super) fn placeholder_host(name: &str, claims: &[Claim]) -> Member {
+pub(super) fn placeholder_host(name: &str, match_keys: &[MatchKey]) -> Member {
     let mut host = Vec::new();
     put_bytes(HOST_NAME.1, name.as_bytes(), &mut host);
-    for claim in claims {
-        put_bytes(DOMAINS.1, &claim.name, &mut host);
+    for match_key in match_keys {
+        put_bytes(DOMAINS.1, &match_key.name, &mut host);
     }
     Member {
         number: INLINE_HOSTS.1,
@@ -129,15 +129,15 @@ pub(super) fn placeholder_host(name: &str, claims: &[Claim]) -> Member {
 }
 
 /// A filter chain without filters closes its connections.
-fn placeholder_chain(position: usize, claim: &Claim) -> (Name, Member) {
+fn placeholder_chain(position: usize, match_key: &MatchKey) -> (Name, Member) {
     let mut matchers = [
-        &claim.destination.ranges[..],
-        &claim.destination.port,
-        &claim.detail,
+        &match_key.destination.ranges[..],
+        &match_key.destination.port,
+        &match_key.detail,
     ]
     .concat();
-    if claim.name != b"*" {
-        put_bytes(SERVER_NAMES.1, &claim.name, &mut matchers);
+    if match_key.name != b"*" {
+        put_bytes(SERVER_NAMES.1, &match_key.name, &mut matchers);
     }
     let name = format!("{STAND_IN}.{position}");
     let mut chain = Vec::new();

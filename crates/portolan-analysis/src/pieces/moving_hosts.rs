@@ -155,7 +155,7 @@ impl Pieces<'_> {
     /// The hosts that can wait by themselves, by the type and the name of their route configuration or discovered host.
     #[must_use]
     pub fn moving_hosts(&self) -> Arc<BTreeMap<(TypeUrl, Name), MovingHosts>> {
-        self.answers().moving_hosts.get(&(), || {
+        self.comparison_cache().moving_hosts.get(&(), || {
             let changed = self.changed_hosts();
             let mut by_routes = BTreeMap::<_, Vec<_>>::new();
             for host in &changed {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, TypeUrl};
 
-use super::{Claim, NEW, OLD, Piece, PieceChange, Pieces};
+use super::{MatchKey, NEW, OLD, Piece, PieceChange, Pieces};
 use crate::references::cluster_fields::ClusterField;
 use crate::references::{schema, walk};
 
@@ -44,7 +44,7 @@ impl Pieces<'_> {
         has_worked: impl Fn(&Name) -> bool,
     ) -> Vec<Replacement> {
         let changed = self.changed(url);
-        let removed_by_claim = LazyCell::new(|| self.removed_by_claim(&changed));
+        let removed_by_match_key = LazyCell::new(|| self.removed_by_match_key(&changed));
         let mut replacements = Vec::new();
         for (piece, change) in &changed {
             let mut new = self.cluster_fields(NEW, [piece]);
@@ -54,7 +54,7 @@ impl Pieces<'_> {
             }
             let old = match change {
                 PieceChange::Added => {
-                    self.cluster_fields(OLD, self.predecessors(piece, &removed_by_claim))
+                    self.cluster_fields(OLD, self.predecessors(piece, &removed_by_match_key))
                 }
                 _ => self.cluster_fields(OLD, [piece]),
             };
@@ -97,15 +97,15 @@ impl Pieces<'_> {
         replacements
     }
 
-    fn removed_by_claim<'p>(
+    fn removed_by_match_key<'p>(
         &self,
         changed: &'p [(Piece, PieceChange)],
-    ) -> BTreeMap<Claim, Vec<&'p Piece>> {
+    ) -> BTreeMap<MatchKey, Vec<&'p Piece>> {
         let mut removed = BTreeMap::<_, Vec<_>>::new();
         for (piece, change) in changed {
             if *change == PieceChange::Removed && has_claims(piece) {
-                for claim in self.claims_of(OLD, piece) {
-                    removed.entry(claim).or_default().push(piece);
+                for match_key in self.match_keys_of(OLD, piece) {
+                    removed.entry(match_key).or_default().push(piece);
                 }
             }
         }
@@ -116,7 +116,7 @@ impl Pieces<'_> {
     fn predecessors<'p>(
         &self,
         added: &Piece,
-        removed_by_claim: &BTreeMap<Claim, Vec<&'p Piece>>,
+        removed_by_match_key: &BTreeMap<MatchKey, Vec<&'p Piece>>,
     ) -> BTreeSet<&'p Piece> {
         let mut predecessors = BTreeSet::new();
         if !has_claims(added) {
@@ -126,10 +126,10 @@ impl Pieces<'_> {
         if added.type_url == LISTENER {
             resources.extend(self.partners(&added.resource()));
         }
-        for claim in self.claims_of(NEW, added) {
+        for match_key in self.match_keys_of(NEW, added) {
             // Unrelated services each have a `*` in a resource of their own.
-            let names_a_site = claim.name != b"*";
-            for removed in removed_by_claim.get(&claim).into_iter().flatten() {
+            let names_a_site = match_key.name != b"*";
+            for removed in removed_by_match_key.get(&match_key).into_iter().flatten() {
                 if names_a_site || resources.contains(&removed.resource()) {
                     predecessors.insert(*removed);
                 }

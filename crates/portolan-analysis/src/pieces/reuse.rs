@@ -20,7 +20,7 @@ impl Pieces<'_> {
     /// The load assignments of the old version to which a route, filter chain or filter newly sends requests.
     #[must_use]
     pub fn reused_assignments(&self) -> Arc<BTreeSet<Name>> {
-        self.answers().reused_assignments.get(&(), || {
+        self.comparison_cache().reused_assignments.get(&(), || {
             let mut reused = BTreeSet::new();
             for host in self.changed_hosts() {
                 self.add_reused_by_routes(&host, &mut reused);

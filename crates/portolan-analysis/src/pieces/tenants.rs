@@ -78,7 +78,7 @@ impl Pieces<'_> {
     }
 
     fn changes_match(&self, chain: &Piece) -> bool {
-        self.is_in_old(chain) && self.claims_of(OLD, chain) != self.claims_of(NEW, chain)
+        self.is_in_old(chain) && self.match_keys_of(OLD, chain) != self.match_keys_of(NEW, chain)
     }
 }
 

@@ -28,7 +28,7 @@ impl Pieces<'_> {
         let mut colliding = BTreeSet::from_iter(changed.iter().map(|piece| piece.type_url.clone()));
         colliding.retain(|url| collides(url) && !is_backend(url));
         let question = (changed.to_vec(), colliding);
-        self.answers().units.get(&question, || {
+        self.comparison_cache().units.get(&question, || {
             let mut sets = Partition::default();
             self.join_by_references(changed, &mut sets);
             for url in &question.1 {
@@ -83,7 +83,7 @@ impl Pieces<'_> {
     /// The resources whose old versions depend on this one, directly or not. An [idle](is_idle) reference is no dependency.
     #[must_use]
     pub fn old_users(&self, used: &Piece) -> Arc<BTreeSet<Piece>> {
-        self.answers().old_users.get(used, || {
+        self.comparison_cache().old_users.get(used, || {
             let mut users = BTreeSet::new();
             let mut unvisited = vec![used.clone()];
             while let Some(piece) = unvisited.pop() {

@@ -32,7 +32,7 @@ use super::{NEW, OLD, Piece, Pieces, decides};
 
 /// The state of one search for waiting pieces.
 #[derive(Default)]
-struct Search {
+struct WaitingSearch {
     /// The pieces found so far, each with the seed that is its cause.
     waiting: BTreeMap<Piece, Piece>,
     /// The waiting pieces whose dependents have not been added yet.
@@ -86,9 +86,9 @@ impl Pieces<'_> {
         seeds: impl IntoIterator<Item = Piece>,
         tenants: BTreeSet<Piece>,
     ) -> WaitingPieces {
-        let mut search = Search {
+        let mut search = WaitingSearch {
             tenants,
-            ..Search::default()
+            ..WaitingSearch::default()
         };
         for seed in seeds {
             search.waiting.insert(seed.clone(), seed);
@@ -106,12 +106,12 @@ impl Pieces<'_> {
     }
 
     /// Follows the references from all unvisited pieces.
-    fn add_dependents(&self, search: &mut Search) {
+    fn add_dependents(&self, search: &mut WaitingSearch) {
         while let Some(piece) = search.unvisited.pop() {
             // An unchanged piece is the same in both versions, so it combines with any other.
             let holds_others = self.is_changed(&piece) || search.pinned.contains(&piece);
             let cause = search.waiting[&piece].clone();
-            // Even an unchanged member can turn out to be pinned, which only the comparison of the claims shows.
+            // Even an unchanged member can turn out to be pinned, which only the comparison of the match keys shows.
             let needs_comparison = holds_others || self.rules.pins_unchanged_members;
             if needs_comparison && let Some(container) = self.container(&piece) {
                 search
@@ -142,7 +142,7 @@ impl Pieces<'_> {
     }
 
     /// Adds the members that exchange requests with a waiting one.
-    fn add_conflicting_members(&self, search: &mut Search) {
+    fn add_conflicting_members(&self, search: &mut WaitingSearch) {
         for (container, first_cause) in &search.containers {
             if search.waiting.contains_key(container) {
                 // The whole resource waits, so it has no new member.
@@ -181,7 +181,7 @@ impl Pieces<'_> {
 
     /// Whether the waiting chains of a listener are unchanged, and exchange no connections. Each route configuration below a listener
     /// has a search of its own, so these searches share one comparison of all chains.
-    fn has_only_bystanders(&self, listener: &Piece, search: &Search) -> bool {
+    fn has_only_bystanders(&self, listener: &Piece, search: &WaitingSearch) -> bool {
         let waiting = search.waiting.range(listener..).map(|(piece, _)| piece);
         let mut chains = waiting.take_while(|piece| piece.overlaps(listener));
         let is_unchanged = |chain: &Piece| self.age(chain, search) == Age::Both;
@@ -212,7 +212,7 @@ impl Pieces<'_> {
     }
 
     /// The version that the requests of a member meet if the search ends now.
-    fn age(&self, member: &Piece, search: &Search) -> Age {
+    fn age(&self, member: &Piece, search: &WaitingSearch) -> Age {
         if !search.waiting.contains_key(member) {
             return Age::New;
         }

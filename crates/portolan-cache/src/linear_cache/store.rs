@@ -92,10 +92,10 @@ impl LinearStore {
     pub(super) fn set_label(&self, label: Version) {
         let mut writing = lock(&self.writing);
         let former = writing.label.replace(label);
-        let redecorated = self.enter(&writing, |held| held.map(Snapshot::edit));
+        let relabelled = self.enter(&writing, |held| held.map(Snapshot::edit));
         drop(writing);
         drop(former);
-        let _ = self.settle(redecorated);
+        let _ = self.settle(relabelled);
     }
 
     pub(super) fn clear(&self) {

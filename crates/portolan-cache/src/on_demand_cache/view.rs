@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portolan_core::internal::ViewWrapper;
 use portolan_core::{
-    Delivery, GroupKey, Name, Publication, ReportedVersions, ResourceSet, Settlement, Standing,
+    Delivery, GroupKey, Name, Publication, ReportedVersions, ResourceSet, Settlement, IdleProgress,
     SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
@@ -92,7 +92,7 @@ impl<K: GroupKey> ViewWrapper for OnDemandView<K> {
         self.snapshots.turn_ended(turn);
     }
 
-    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+    fn wake_selectively(&mut self) -> Option<Arc<dyn IdleProgress>> {
         self.snapshots.wake_selectively()
     }
 

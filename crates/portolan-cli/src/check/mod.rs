@@ -29,7 +29,7 @@ use crate::print::short;
 ///
 /// Exit code: 0 without errors, 1 with errors, 2 if a file cannot be read or parsed.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct CheckArgs {
     /// The files to check, or one directory. The name `-` reads standard input.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
@@ -57,7 +57,7 @@ pub(crate) struct Args {
 /// The exit code if a file cannot be read.
 const UNREADABLE: u8 = 2;
 
-pub(crate) fn run(args: Args) -> ExitCode {
+pub(crate) fn run(args: CheckArgs) -> ExitCode {
     let report = match &args.files[..] {
         [directory] if directory.is_dir() => of_directory(directory, &args),
         _ => portolan_files::on_one_thread(&|| read_files(&args))
@@ -80,7 +80,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
     }
 }
 
-fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
+fn of_directory(path: &Path, args: &CheckArgs) -> Result<Report, Vec<Found>> {
     let folders = Folders::load(path, &args.options).map_err(|found| vec![*found])?;
     let mut report = Report {
         findings: folders.findings(),
@@ -122,7 +122,7 @@ fn of_directory(path: &Path, args: &Args) -> Result<Report, Vec<Found>> {
 }
 
 /// Returns the content of all files, or the errors of all files that cannot be read.
-fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
+fn read_files(args: &CheckArgs) -> Result<Vec<Content>, Vec<Found>> {
     let reader = args.options.reader();
     let reader = reader.map_err(|error| vec![Found::unreadable(error)])?;
     let mut contents = Vec::new();
@@ -155,7 +155,7 @@ fn read_files(args: &Args) -> Result<Vec<Content>, Vec<Found>> {
     }
 }
 
-fn of_files(contents: &[Content], args: &Args) -> Report {
+fn of_files(contents: &[Content], args: &CheckArgs) -> Report {
     let proxies = &args.options.proxies().or_sections_of(contents);
     let merged = merge(contents);
     let warnings = contents.iter();

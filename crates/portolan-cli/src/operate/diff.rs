@@ -8,7 +8,7 @@ use crate::print::print_json;
 use crate::remote::{Failure, Remote, encode, typed};
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct DiffArgs {
     /// The node group.
     group: String,
     /// The configuration before the change.
@@ -23,7 +23,7 @@ pub(crate) struct Args {
     publications: bool,
 }
 
-pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
+pub(super) async fn run(args: DiffArgs, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
     let route = if args.publications {
         "diff"
     } else {

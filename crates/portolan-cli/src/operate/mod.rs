@@ -18,12 +18,12 @@ use serde_json::json;
 
 pub(crate) use self::action::HEADING as ACTION_HEADING;
 use self::exit::Exit;
-pub(crate) use self::subcommands::Command;
+pub(crate) use self::subcommands::OperatorCommand;
 use self::subcommands::Task;
 use crate::remote::{Failure, Remote};
 use crate::terminal::escape;
 
-pub(crate) fn run(command: Command) -> ExitCode {
+pub(crate) fn run(command: OperatorCommand) -> ExitCode {
     let (args, task) = command.split();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -11,7 +11,7 @@ use crate::remote::{Failure, Remote, encode};
 const MAX_ROWS: usize = 20;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct StatusArgs {
     /// Only this node group.
     group: Option<String>,
     /// Only this node, with the state of each type and its last step aside.
@@ -22,7 +22,7 @@ pub(crate) struct Args {
     long: bool,
 }
 
-pub(super) async fn run(args: Args, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
+pub(super) async fn run(args: StatusArgs, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
     let mut status = FleetOverview::read(remote).await?;
     let mut group = args.group;
     if let Some(id) = &args.node {

@@ -8,7 +8,7 @@ use super::{diff, status};
 use crate::remote::RemoteArgs;
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum OperatorCommand {
     /// Shows the problems of the fleet, the nodes that lack the latest version, and the last changes.
     ///
     /// Exit code: 0 if all connected nodes have the model; 1 after a NACK, with a node that is denied or is behind for 30 s, with an
@@ -16,7 +16,7 @@ pub(crate) enum Command {
     /// a change back; 2 without an answer; 3 while a change or a rollout is on its way.
     Status {
         #[command(flatten)]
-        args: status::Args,
+        args: status::StatusArgs,
         #[command(flatten)]
         remote: RemoteArgs,
     },
@@ -34,7 +34,7 @@ pub(crate) enum Command {
     /// do not get the model, `previous` is `served`.
     Diff {
         #[command(flatten)]
-        args: diff::Args,
+        args: diff::DiffArgs,
         #[command(flatten)]
         remote: RemoteArgs,
     },
@@ -73,13 +73,13 @@ pub(crate) enum Command {
 
 /// The work of a subcommand.
 pub(super) enum Task {
-    Status(status::Args),
+    Status(status::StatusArgs),
     History(String),
-    Diff(diff::Args),
+    Diff(diff::DiffArgs),
     Act(Action),
 }
 
-impl Command {
+impl OperatorCommand {
     pub(super) fn split(self) -> (RemoteArgs, Task) {
         let mut at = None;
         let (route, body, common) = match self {

@@ -20,7 +20,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use self::clock::RemoteClock;
-use self::tls::TlsArgs;
+use self::tls::ClientTlsArgs;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:18001";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub(crate) struct RemoteArgs {
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     #[command(flatten)]
-    tls: TlsArgs,
+    tls: ClientTlsArgs,
     /// Print JSON instead of text.
     #[arg(long)]
     pub(crate) json: bool,

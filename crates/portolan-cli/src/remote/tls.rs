@@ -10,7 +10,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct TlsArgs {
+pub(super) struct ClientTlsArgs {
     /// For https: trust the authorities in this PEM file instead of those of the system.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -22,7 +22,7 @@ pub(super) struct TlsArgs {
     key: Option<PathBuf>,
 }
 
-impl TlsArgs {
+impl ClientTlsArgs {
     pub(super) fn load(&self, is_https: bool) -> Result<ClientConfig, String> {
         if !is_https && (self.ca.is_some() || self.cert.is_some()) {
             return Err("--ca and --cert need a --url that starts with https://".to_owned());

@@ -23,12 +23,12 @@ use crate::remote::variable;
 use crate::terminal::escape;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Format {
+pub(super) enum LogFormat {
     Text,
     Json,
 }
 
-pub(super) fn start(format: Format) {
+pub(super) fn start(format: LogFormat) {
     let filter = variable("RUST_LOG").map(|text| filter(&text));
     let valid = filter.clone().and_then(Result::ok);
     let targets = valid.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
@@ -36,7 +36,7 @@ pub(super) fn start(format: Format) {
         .with(targets)
         .with(Printer(format))
         .init();
-    if format == Format::Json {
+    if format == LogFormat::Json {
         crate::print::send_to_log();
     }
     // The default hook writes to standard error by itself, so it can block the thread.
@@ -47,7 +47,7 @@ pub(super) fn start(format: Format) {
     }
 }
 
-fn report_panic(panic: &PanicHookInfo<'_>, format: Format) {
+fn report_panic(panic: &PanicHookInfo<'_>, format: LogFormat) {
     let thread = thread::current();
     let mut text = format!("thread '{}' {panic}", thread.name().unwrap_or("<unnamed>"));
     let backtrace = Backtrace::capture();
@@ -55,9 +55,9 @@ fn report_panic(panic: &PanicHookInfo<'_>, format: Format) {
         let _ = write!(text, "\nstack backtrace:\n{backtrace}");
     }
     match format {
-        Format::Text => to_stderr(text),
+        LogFormat::Text => to_stderr(text),
         // Without a parent, because the thread may hold the lock of its span.
-        Format::Json => tracing::error!(target: "portolan", parent: None, "{text}"),
+        LogFormat::Json => tracing::error!(target: "portolan", parent: None, "{text}"),
     }
 }
 
@@ -76,7 +76,7 @@ fn filter(text: &str) -> Result<Targets, String> {
     Ok(targets.with_default(default))
 }
 
-struct Printer(Format);
+struct Printer(LogFormat);
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
@@ -116,7 +116,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
         let target = metadata.target();
         let mut fields = fields.0;
         let line = match self.0 {
-            Format::Json => {
+            LogFormat::Json => {
                 let time = time.to_string();
                 let head = [
                     ("timestamp", time.as_str()),
@@ -126,7 +126,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
                 fields.extend(head.map(|(name, value)| (name.to_owned(), value.into())));
                 Value::Object(fields).to_string()
             }
-            Format::Text => {
+            LogFormat::Text => {
                 let message = fields.remove("message").unwrap_or_default();
                 let mut line = format!(
                     "{time} {level:>5} {target}: {}",

@@ -51,11 +51,11 @@ pub(crate) fn add_places(findings: &mut [&mut Finding], snapshot: &Snapshot) {
             continue;
         };
         let body = body_as_checked(resource);
-        let root = Message {
+        let root = PlaceMessage {
             name: resource.type_url().message_name(),
             bytes: &body,
         };
-        let mut reader = Reader::default();
+        let mut reader = PlaceReader::default();
         for finding in of_resource {
             finding.places = Some(reader.places(root, &finding.path));
         }
@@ -72,7 +72,7 @@ fn body_as_checked(resource: &Resource) -> bytes::Bytes {
 }
 
 #[derive(Clone, Copy)]
-struct Message<'a> {
+struct PlaceMessage<'a> {
     /// The full name of the type.
     name: &'a str,
     bytes: &'a [u8],
@@ -83,15 +83,15 @@ type FieldId = (*const [u8], u32);
 
 /// Remembers each field that it has read, because each of 10,000 routes can have a finding.
 #[derive(Default)]
-struct Reader<'a> {
+struct PlaceReader<'a> {
     lists: HashMap<FieldId, Vec<&'a [u8]>>,
     /// By the quoted key, as a path has it.
     maps: HashMap<FieldId, HashMap<String, &'a [u8]>>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> PlaceReader<'a> {
     /// The outermost place comes first.
-    fn places(&mut self, root: Message<'a>, path: &str) -> Vec<Place> {
+    fn places(&mut self, root: PlaceMessage<'a>, path: &str) -> Vec<Place> {
         let mut places: Vec<Place> = Vec::new();
         let mut message = root;
         for (at, step) in steps(path).enumerate() {
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The message at one step of a path. `None` if it can have no named part.
-    fn enter(&mut self, message: Message<'a>, step: &str) -> Option<Message<'a>> {
+    fn enter(&mut self, message: PlaceMessage<'a>, step: &str) -> Option<PlaceMessage<'a>> {
         if message.name == ANY {
             return unpack(message.bytes, step);
         }
@@ -139,24 +139,24 @@ impl<'a> Reader<'a> {
                 .list(message, number)
                 .get(index.parse::<usize>().ok()?)?,
         };
-        Some(Message { name, bytes })
+        Some(PlaceMessage { name, bytes })
     }
 
     /// `None` also for a field with several occurrences. A decoder merges them, so the indices below would not fit any one of them.
-    fn only(&mut self, message: Message<'a>, number: u32) -> Option<&'a [u8]> {
+    fn only(&mut self, message: PlaceMessage<'a>, number: u32) -> Option<&'a [u8]> {
         match self.list(message, number) {
             [only] => Some(only),
             _ => None,
         }
     }
 
-    fn list(&mut self, message: Message<'a>, number: u32) -> &[&'a [u8]] {
+    fn list(&mut self, message: PlaceMessage<'a>, number: u32) -> &[&'a [u8]] {
         self.lists
             .entry((message.bytes, number))
             .or_insert_with(|| repeated(message.bytes, number).collect())
     }
 
-    fn map(&mut self, message: Message<'a>, number: u32) -> &HashMap<String, &'a [u8]> {
+    fn map(&mut self, message: PlaceMessage<'a>, number: u32) -> &HashMap<String, &'a [u8]> {
         self.maps.entry((message.bytes, number)).or_insert_with(|| {
             let mut values = HashMap::new();
             for entry in repeated(message.bytes, number) {
@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The content of an `Any`, if the step is its type in snake case.
-fn unpack<'a>(any: &'a [u8], step: &str) -> Option<Message<'a>> {
+fn unpack<'a>(any: &'a [u8], step: &str) -> Option<PlaceMessage<'a>> {
     let (_, name) = str::from_utf8(last(any, any::TYPE_URL))
         .ok()?
         .rsplit_once('/')?;
@@ -178,7 +178,7 @@ fn unpack<'a>(any: &'a [u8], step: &str) -> Option<Message<'a>> {
         return None;
     }
     let bytes = last(any, any::VALUE);
-    Some(Message { name, bytes })
+    Some(PlaceMessage { name, bytes })
 }
 
 fn last(message: &[u8], number: u32) -> &[u8] {

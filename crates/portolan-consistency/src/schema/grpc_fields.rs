@@ -10,13 +10,13 @@ use portolan_resources::reflect::HTTP_FILTERS;
 use super::location::Location;
 use super::messages::message_of;
 use super::plan::{Holds, Message};
-use super::structure::{Body, Field};
+use super::structure::{Body, NamedField};
 use super::walk::MAX_DEPTH;
 use crate::audience::Audience;
 
 const LISTENER: &str = "envoy.config.listener.v3.Listener";
-const ANY_URL: Field = Field("type_url", 1);
-const ANY_VALUE: Field = Field("value", 2);
+const ANY_URL: NamedField = NamedField("type_url", 1);
+const ANY_VALUE: NamedField = NamedField("value", 2);
 
 /// The packages of the filters that at least one implementation has, if only as an experiment.
 pub(super) const ON_BOTH_SIDES: [&str; 6] = [

@@ -2,7 +2,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::{
-    Delivery, Publication, ReportedVersions, ResourceSet, Settlement, Standing, SubscriptionChange,
+    Delivery, Publication, ReportedVersions, ResourceSet, Settlement, IdleProgress, SubscriptionChange,
     TurnEnd, TypeUrl, View,
 };
 
@@ -40,7 +40,7 @@ pub trait ViewWrapper: Debug + Send {
     fn settled(&mut self, settlement: Settlement);
 
     // Selective waking.
-    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>>;
+    fn wake_selectively(&mut self) -> Option<Arc<dyn IdleProgress>>;
     fn take_skipped(&self) -> Option<Publication>;
 
     // Restarts.
@@ -99,7 +99,7 @@ impl<W: ViewWrapper> View for W {
         ViewWrapper::settled(self, settlement);
     }
 
-    fn wake_selectively(&mut self) -> Option<Arc<dyn Standing>> {
+    fn wake_selectively(&mut self) -> Option<Arc<dyn IdleProgress>> {
         ViewWrapper::wake_selectively(self)
     }
 

@@ -23,7 +23,7 @@ const USUAL_PATH_LEN: usize = 48;
 /// ones the first.
 #[derive(Debug)]
 pub struct ReferenceCollector<'a> {
-    entries: Vec<Entry<'a>>,
+    entries: Vec<CollectedReference<'a>>,
     /// The indices of `entries`, by the hashes of their names.
     indices: HashTable<usize>,
     /// Tenants can choose the names, so the seed is random.
@@ -57,7 +57,7 @@ pub enum WrittenPath {
 }
 
 #[derive(Debug)]
-struct Entry<'a> {
+struct CollectedReference<'a> {
     found: FoundReference<'a>,
     name_hash: u64,
     path: StoredPath,
@@ -102,7 +102,7 @@ impl<'a> ReferenceCollector<'a> {
             WrittenPath::Appended => StoredPath::InText(start..self.paths.len()),
             WrittenPath::Constant(path) => StoredPath::Constant(path),
         };
-        let entry = Entry {
+        let entry = CollectedReference {
             found,
             name_hash,
             path,
@@ -187,7 +187,7 @@ impl FoundReference<'_> {
     }
 }
 
-impl Entry<'_> {
+impl CollectedReference<'_> {
     fn borrow<'e>(&'e self, paths: &'e str) -> BorrowedReference<'e> {
         let path = match &self.path {
             StoredPath::InText(range) => &paths[range.clone()],

@@ -10,19 +10,19 @@ const MAX_RUN: usize = 128;
 const FILL: usize = MAX_RUN * 3 / 4;
 
 /// An alias, and the name of a resource that has it.
-type Entry = (Name, Name);
+type AliasEntry = (Name, Name);
 
 /// The resources of a set by alias. A changed set shares all runs that did not change.
 #[derive(Clone, Debug)]
 pub(super) struct Aliases {
     /// Sorted. No run is empty.
-    runs: Arc<[Arc<[Entry]>]>,
+    runs: Arc<[Arc<[AliasEntry]>]>,
 }
 
 impl Aliases {
     /// The names of the resources that have this alias, sorted.
     pub(super) fn owners<'a>(&'a self, alias: &'a str) -> impl Iterator<Item = &'a Name> {
-        let is_before = |entry: &Entry| entry.0.as_str() < alias;
+        let is_before = |entry: &AliasEntry| entry.0.as_str() < alias;
         let after = self.runs.partition_point(|run| is_before(&run[0]));
         let runs = &self.runs[after.saturating_sub(1)..];
         let skipped = runs.first().map_or(0, |run| run.partition_point(is_before));
@@ -34,7 +34,7 @@ impl Aliases {
 
 /// The effect of a change on the aliases of a set.
 #[derive(Debug, Default)]
-pub(super) struct AliasChanges(BTreeMap<Entry, AliasEdit>);
+pub(super) struct AliasChanges(BTreeMap<AliasEntry, AliasEdit>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AliasEdit {
@@ -71,12 +71,12 @@ impl AliasChanges {
         if self.0.is_empty() {
             return held.cloned();
         }
-        let held: &[Arc<[Entry]>] = held.map_or(&[], |held| &held.runs);
+        let held: &[Arc<[AliasEntry]>] = held.map_or(&[], |held| &held.runs);
         let mut changes = self.0.into_iter().peekable();
         let mut runs = Vec::with_capacity(held.len() + 1);
         for (at, run) in held.iter().enumerate() {
             let next = held.get(at + 1).map(|next| &next[0]);
-            let is_here = |entry: &Entry| next.is_none_or(|next| entry < next);
+            let is_here = |entry: &AliasEntry| next.is_none_or(|next| entry < next);
             match changes.peek() {
                 Some((entry, _)) if is_here(entry) => {}
                 _ => {
@@ -100,8 +100,8 @@ impl AliasChanges {
 }
 
 /// Appends entries as runs of similar size. Merges them with the last run if both are small.
-fn push(runs: &mut Vec<Arc<[Entry]>>, entries: BTreeSet<Entry>) {
-    let is_small = |last: &&Arc<[Entry]>| last.len() + entries.len() <= MAX_RUN / 2;
+fn push(runs: &mut Vec<Arc<[AliasEntry]>>, entries: BTreeSet<AliasEntry>) {
+    let is_small = |last: &&Arc<[AliasEntry]>| last.len() + entries.len() <= MAX_RUN / 2;
     let joined = runs.last().filter(is_small).is_some();
     let mut all = Vec::new();
     if joined {

@@ -17,7 +17,7 @@ const FEW_CHUNKS: usize = 4;
 const MAX_SEARCHES: usize = 64;
 
 /// The referenced names of each type.
-type Index = Vec<(TypeUrl, HashSet<Name, FastHasher>)>;
+type ReferencedNames = Vec<(TypeUrl, HashSet<Name, FastHasher>)>;
 
 #[derive(Default)]
 pub(super) struct Referenced(Mutex<State>);
@@ -25,7 +25,7 @@ pub(super) struct Referenced(Mutex<State>);
 #[derive(Default)]
 struct State {
     searches: usize,
-    index: Option<Arc<Index>>,
+    index: Option<Arc<ReferencedNames>>,
 }
 
 impl Referenced {
@@ -55,7 +55,7 @@ impl ResourceSet {
         chunks.any(|chunk| chunk.summary(references).refers_to_type(target))
     }
 
-    fn index_for_query(&self, references: &dyn References) -> Option<Arc<Index>> {
+    fn index_for_query(&self, references: &dyn References) -> Option<Arc<ReferencedNames>> {
         if self.chunks().len() <= FEW_CHUNKS {
             return None;
         }
@@ -71,8 +71,8 @@ impl ResourceSet {
         Some(index)
     }
 
-    fn build_index(&self, references: &dyn References) -> Index {
-        let mut index = Index::new();
+    fn build_index(&self, references: &dyn References) -> ReferencedNames {
+        let mut index = ReferencedNames::new();
         for resource in self.iter() {
             for reference in resource.facts(references).references() {
                 let name = reference.name().clone();

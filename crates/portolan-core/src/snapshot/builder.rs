@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Coverage, Inner, Referrers, Snapshot, TypeEntry};
+use super::{Coverage, SnapshotInner, Referrers, Snapshot, TypeEntry};
 use crate::resource_set::Changes;
 use crate::{
     Lookup, Name, Pool, Resource, ResourceBuilder, ResourceError, ResourceFailure, ResourceSet,
@@ -280,7 +280,7 @@ impl SnapshotBuilder {
                 url,
             });
         }
-        Snapshot(Arc::new(Inner {
+        Snapshot(Arc::new(SnapshotInner {
             id: ValueId::next(),
             types: types.into_boxed_slice(),
             coverage,

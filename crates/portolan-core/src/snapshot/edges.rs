@@ -63,11 +63,11 @@ type Place<'a> = (&'a str, Option<SourceId>);
 /// The data structure is a B-tree with all edges in its leaves. A removal drops empty nodes, but joins no small ones. The height
 /// grows only when the root is split, so no choice of names results in a deep tree.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Edges(Arc<Node>);
+pub(super) struct Edges(Arc<TreeNode>);
 
 /// Only the root can be empty, and it is then a leaf.
 #[derive(Clone, Debug)]
-enum Node {
+enum TreeNode {
     Leaf(Vec<Edge>),
     Inner(Vec<Arc<Self>>),
 }
@@ -78,7 +78,7 @@ impl Edges {
     pub(super) fn put(&mut self, edge: Edge) {
         if let Some(upper_half) = Arc::make_mut(&mut self.0).put(edge) {
             let halves = vec![Arc::clone(&self.0), Arc::new(upper_half)];
-            self.0 = Arc::new(Node::Inner(halves));
+            self.0 = Arc::new(TreeNode::Inner(halves));
         }
     }
 
@@ -86,7 +86,7 @@ impl Edges {
     pub(super) fn remove(&mut self, edge: &Edge) {
         Arc::make_mut(&mut self.0).remove(edge);
         // An inner root keeps at least two children, so one removal cannot empty it.
-        while let Node::Inner(children) = &*self.0
+        while let TreeNode::Inner(children) = &*self.0
             && let [only] = &children[..]
         {
             self.0 = Arc::clone(only);
@@ -128,7 +128,7 @@ impl Edges {
     }
 }
 
-impl Node {
+impl TreeNode {
     /// Returns the rest of the leaf from `place` on. On each level, pushes the children after the path to that leaf.
     fn descend<'a>(&'a self, place: Place<'_>, ahead: &mut Vec<&'a [Arc<Self>]>) -> &'a [Edge] {
         let is_before = |edge: &Edge| edge.place() < place;
@@ -187,14 +187,14 @@ impl Node {
     }
 }
 
-impl Default for Node {
+impl Default for TreeNode {
     fn default() -> Self {
         Self::Leaf(Vec::new())
     }
 }
 
 /// The position of the child with the first edge that is not before the sought one. If all are before it, that is the last child.
-fn choose_child(children: &[Arc<Node>], is_before: impl Fn(&Edge) -> bool) -> usize {
+fn choose_child(children: &[Arc<TreeNode>], is_before: impl Fn(&Edge) -> bool) -> usize {
     let all_but_last = &children[..children.len() - 1];
     all_but_last.partition_point(|child| child.last_edge().is_some_and(&is_before))
 }
@@ -284,7 +284,7 @@ mod tests {
             for (copy, expected) in copies {
                 prop_assert_eq!(pairs(&copy), Vec::from_iter(expected));
             }
-            prop_assert!(matches!(&*edges.0, Node::Leaf(edges) if edges.is_empty()));
+            prop_assert!(matches!(&*edges.0, TreeNode::Leaf(edges) if edges.is_empty()));
         }
     }
 }

@@ -37,9 +37,9 @@ use crate::{Lookup, References, ResourceSet, SourceId, TypeUrl, ValueId, Version
 /// To let clients keep the resources of such a type, name the other types in [`SnapshotBuilder::cover_only`]. Clients also keep all
 /// their resources while their group has no snapshot.
 #[derive(Clone)]
-pub struct Snapshot(Arc<Inner>);
+pub struct Snapshot(Arc<SnapshotInner>);
 
-struct Inner {
+struct SnapshotInner {
     id: ValueId,
     types: Box<[TypeEntry]>,
     coverage: Coverage,
@@ -161,7 +161,7 @@ impl Snapshot {
         target: &TypeUrl,
         name: &'a str,
     ) -> impl Iterator<Item = Referrer<'a>> + use<'a> {
-        let Inner {
+        let SnapshotInner {
             referrers, types, ..
         } = &*self.0;
         let searched = referrers.search(types, references, target, name);
@@ -183,7 +183,7 @@ impl Snapshot {
         name: &'a str,
         source: SourceId,
     ) -> impl Iterator<Item = Referrer<'a>> + use<'a> {
-        let Inner {
+        let SnapshotInner {
             referrers, types, ..
         } = &*self.0;
         let searched = referrers.search_beside_basis(types, references, target, name);

@@ -59,7 +59,7 @@ impl Publication {
     /// Replaces the snapshot by one with the same content and other labels. This is not a new publication.
     #[doc(hidden)]
     #[must_use]
-    pub fn redecorated(&self, snapshot: Snapshot) -> Self {
+    pub fn relabelled(&self, snapshot: Snapshot) -> Self {
         debug_assert!(self.snapshot.same_content(&snapshot));
         self.variant(snapshot)
     }
@@ -214,7 +214,7 @@ mod tests {
         let first = Publication::first(snapshot(b"1", b"1"));
         let mut labelled = first.snapshot().edit();
         labelled.set_label(CLUSTER, "v7");
-        let labelled = first.redecorated(labelled.build());
+        let labelled = first.relabelled(labelled.build());
         assert_eq!(labelled.generation(), first.generation());
         assert_eq!(labelled.snapshot().version_info(&CLUSTER), "v7");
     }

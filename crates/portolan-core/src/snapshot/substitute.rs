@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::{Inner, Referrers, Snapshot, TypeEntry};
+use super::{SnapshotInner, Referrers, Snapshot, TypeEntry};
 use crate::{ResourceSet, TypeUrl, ValueId, Version};
 
 /// Number of characters of the set's own version that follow a label.
@@ -28,7 +28,7 @@ impl Snapshot {
                 }
             }
         }
-        Self(Arc::new(Inner {
+        Self(Arc::new(SnapshotInner {
             id: ValueId::next(),
             types: types.into_boxed_slice(),
             coverage: self.0.coverage.clone(),

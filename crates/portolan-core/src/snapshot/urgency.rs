@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{Inner, Referrers, Snapshot};
+use super::{SnapshotInner, Referrers, Snapshot};
 use crate::ValueId;
 
 impl Snapshot {
@@ -53,7 +53,7 @@ impl Snapshot {
     }
 
     fn with_urgency(&self, urgency: u64) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(SnapshotInner {
             id: ValueId::next(),
             types: self.0.types.clone(),
             coverage: self.0.coverage.clone(),

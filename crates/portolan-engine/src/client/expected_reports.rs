@@ -31,7 +31,7 @@ enum Expected {
 
 /// The result of comparing one request with the previous stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fit {
+pub(crate) enum ReconnectMatch {
     Confirms,
     Contradicts,
     /// The request proves nothing.
@@ -60,16 +60,16 @@ impl ExpectedReports {
     }
 
     /// Compares a request with the previous stream, if it is the first one for its type.
-    pub(crate) fn compare(&self, requested: &[TypeState], request: &Request) -> Fit {
+    pub(crate) fn compare(&self, requested: &[TypeState], request: &Request) -> ReconnectMatch {
         let type_url = match request {
             Request::Sotw(request) => request.type_url.as_str(),
             Request::Delta(request) => request.type_url.as_str(),
         };
         let Some((url, expected)) = self.0.iter().find(|(url, _)| url.as_str() == type_url) else {
-            return Fit::Open;
+            return ReconnectMatch::Open;
         };
         if requested.iter().any(|state| state.url() == url) {
-            return Fit::Open;
+            return ReconnectMatch::Open;
         }
         let fits = match (expected, request) {
             (Expected::OneOf(versions), Request::Sotw(request)) => {
@@ -81,12 +81,12 @@ impl ExpectedReports {
             _ => false,
         };
         if !fits {
-            Fit::Contradicts
+            ReconnectMatch::Contradicts
         } else if request.has_versions() {
-            Fit::Confirms
+            ReconnectMatch::Confirms
         } else {
             // A new process reports no version either.
-            Fit::Open
+            ReconnectMatch::Open
         }
     }
 

@@ -9,7 +9,7 @@ use super::corrections::Corrections;
 use super::false_acks::FalseAcks;
 use super::nack_causes::NackCauses;
 use super::nack_retry::NackRetry;
-use super::substitutes::Substitutes;
+use super::last_acked::LastAcked;
 use super::suspects::Suspects;
 use crate::client::ResponseNames;
 
@@ -20,7 +20,7 @@ pub(crate) struct NackedResources {
     /// Replaces the batches for types whose clients stop at an invalid resource.
     pub(crate) suspects: Suspects,
     /// For types whose SotW responses hold every subscribed resource.
-    pub(crate) substitutes: Substitutes,
+    pub(crate) last_acked: LastAcked,
     /// Only for a client and a type with false ACKs. They count in the status.
     pub(crate) false_acks: Option<Box<FalseAcks>>,
     /// Only after a delta Envoy has NACKed clusters or listeners.
@@ -44,7 +44,7 @@ impl NackedResources {
         Self {
             batches: NackedBatches::new(max_batches),
             suspects: Suspects::default(),
-            substitutes: Substitutes::default(),
+            last_acked: LastAcked::default(),
             false_acks: None,
             confirmations: None,
             retry: NackRetry::default(),

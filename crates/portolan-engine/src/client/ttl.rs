@@ -14,7 +14,7 @@ pub(crate) struct Ttls {
     due: BTreeSet<(Duration, Name)>,
     /// Version and publication of the newest response that was no heartbeat.
     newest: Option<(Version, Generation)>,
-    /// Whether `expire` reported the first refresh, so that it is no deadline any longer.
+    /// Whether `poll_due` reported the first refresh, so that it is no deadline any longer.
     is_reported: bool,
 }
 
@@ -109,14 +109,14 @@ impl Ttls {
         self.due.first().is_some_and(|(due, _)| *due <= now)
     }
 
-    /// When the next refresh is due, unless [`expire`](Self::expire) reported it.
+    /// When the next refresh is due, unless [`poll_due`](Self::poll_due) reported it.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let (due, _) = self.due.first().filter(|_| !self.is_reported)?;
         Some(*due)
     }
 
     /// Reports once that a refresh is due.
-    pub(crate) fn expire(&mut self, now: Duration) -> bool {
+    pub(crate) fn poll_due(&mut self, now: Duration) -> bool {
         let expires = !self.is_reported && self.is_due(now);
         self.is_reported |= expires;
         expires
@@ -175,9 +175,9 @@ mod tests {
         let mut ttls = Ttls::default();
         ttls.sent(&resource("a", 4), SECOND);
         assert_eq!(ttls.deadline(), Some(SECOND * 3));
-        assert!(!ttls.expire(SECOND * 2));
-        assert!(ttls.expire(SECOND * 3));
-        assert!(!ttls.expire(SECOND * 3));
+        assert!(!ttls.poll_due(SECOND * 2));
+        assert!(ttls.poll_due(SECOND * 3));
+        assert!(!ttls.poll_due(SECOND * 3));
         assert_eq!(ttls.deadline(), None);
         let (name, entry) = ttls.pop(SECOND * 3).unwrap();
         assert!(entry.accepts_heartbeat(SECOND * 4) && !entry.accepts_heartbeat(SECOND * 5));

@@ -8,7 +8,7 @@ use crate::client::{
     Client, Delivered, EarlyNames, InitialReply, ReplyReason, TypeState, UnackedResources,
 };
 use crate::subscription::update::{SubscriptionUpdate, text};
-use crate::transition::Claim;
+use crate::transition::InitialVersions;
 use crate::{ClientFeatures, DeltaRequest, ProtocolError};
 
 pub(super) fn handle(
@@ -72,9 +72,9 @@ pub(super) fn handle(
         return Ok(None);
     }
     if client.types[at].delivered.claims_anything() {
-        Ok(Some((at, Claim::Versions)))
+        Ok(Some((at, InitialVersions::Versions)))
     } else {
-        Ok(Some((at, Claim::Nothing)))
+        Ok(Some((at, InitialVersions::Nothing)))
     }
 }
 

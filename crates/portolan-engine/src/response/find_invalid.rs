@@ -72,7 +72,7 @@ impl Turn {
 
 impl TypeState {
     pub(super) fn has_suspects_to_send(&self) -> bool {
-        self.nacked.suspects.is_queued() || self.nacked.substitutes.must_restore()
+        self.nacked.suspects.is_queued() || self.nacked.last_acked.must_restore()
     }
 
     /// The next response with suspects, and their names.
@@ -116,7 +116,7 @@ impl TypeState {
             self.nacked.suspects.forget(&payload.removed);
             return Some((names, payload));
         }
-        if !self.nacked.substitutes.must_restore() {
+        if !self.nacked.last_acked.must_restore() {
             return None;
         }
         Some((Vec::new(), self.last_acked_alone(set)))
@@ -148,8 +148,8 @@ impl TypeState {
 
     fn is_lacking(&self, payload: &Payload) -> bool {
         let is_subscribed = |name: &Name| self.subscription.covers_name(name);
-        let substitutes = &self.nacked.substitutes;
-        substitutes.is_lacking(&payload.resources, is_subscribed)
+        let last_acked = &self.nacked.last_acked;
+        last_acked.is_lacking(&payload.resources, is_subscribed)
     }
 
     fn forget_unsubscribed_suspects(&mut self, set: &ResourceSet) {

@@ -11,7 +11,7 @@ use crate::transition::Planner;
 
 /// The conditions for the response of a type, besides the state of the type.
 #[derive(Debug)]
-pub(super) struct Context<'a> {
+pub(super) struct ResponseContext<'a> {
     pub(super) config: &'a SessionConfig,
     pub(super) snapshot: &'a Snapshot,
     pub(super) planner: &'a Planner,

@@ -36,7 +36,7 @@ impl Turn {
         let mut payload = Payload::new(Reason::Reply, Selection::of(Vec::from_iter(nacked)));
         if state.is_complete() {
             // Later responses have the ACKed versions too. The unified mux would NACK them for each further secret in this one.
-            if state.nacked.substitutes.iter().next().is_some() {
+            if state.nacked.last_acked.iter().next().is_some() {
                 payload.resources = Selection::none();
             }
             complete(&mut payload, state, set);

@@ -18,7 +18,7 @@ pub(super) fn complete(payload: &mut Payload, state: &TypeState, set: &ResourceS
     });
     let is_trusted = |resource: &&Resource| !nacked.suspects.has(resource.name());
     let in_flight = in_flight.flat_map(Selection::iter).filter(is_trusted);
-    let delivered = nacked.substitutes.iter().chain(in_flight);
+    let delivered = nacked.last_acked.iter().chain(in_flight);
     let delivered = delivered.filter(|resource| subscription.names_name(resource.name()));
     let mut all: BTreeMap<&Name, &Resource> = BTreeMap::new();
     let layers = current.iter().filter(is_trusted).chain(delivered);

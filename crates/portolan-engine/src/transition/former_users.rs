@@ -100,7 +100,7 @@ impl FormerUsers {
         let url = cx.cluster_type.url();
         // This stream does not see the ACK, so the grace period starts at once.
         let user = User {
-            stage: Stage::Acked,
+            stage: DropStage::Acked,
             since: cx.now,
             drains: false,
         };
@@ -158,13 +158,13 @@ impl FormerUsers {
             let Some(stage) = user.current_stage(cx, &reference.referrer, is_all_sent) else {
                 return false;
             };
-            if stage == Stage::Acked && user.stage != Stage::Acked {
+            if stage == DropStage::Acked && user.stage != DropStage::Acked {
                 has_new_ack = true;
             }
             user.enter(stage, cx.now);
             let end = user.end(cx);
             // After the ACK only the time matters. Before, each request may bring the answer.
-            let next_change = if stage == Stage::Acked { end } else { cx.now };
+            let next_change = if stage == DropStage::Acked { end } else { cx.now };
             review_at = review_at.min(next_change);
             cx.now < end
         });
@@ -246,11 +246,11 @@ impl FormerUsers {
             }
             usage.drains |= user.drains;
             match user.stage {
-                Stage::Unsent | Stage::Sent => {
+                DropStage::Unsent | DropStage::Sent => {
                     usage.unanswered = usage.unanswered.max(Some(user.since))
                 }
-                Stage::Nacked => usage.is_nacked = true,
-                Stage::Acked => usage.until = usage.until.max(Some(user.end(cx))),
+                DropStage::Nacked => usage.is_nacked = true,
+                DropStage::Acked => usage.until = usage.until.max(Some(user.end(cx))),
             }
         }
         usage
@@ -260,7 +260,7 @@ impl FormerUsers {
 /// The previous version of one referrer.
 #[derive(Clone, Copy, Debug)]
 struct User {
-    stage: Stage,
+    stage: DropStage,
     /// When the stage began. For `Sent`, this is the time at which the change was permitted.
     since: Duration,
     /// Connections continue with the previous version after the ACK.
@@ -269,7 +269,7 @@ struct User {
 
 /// The progress of the change that dropped a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum DropStage {
     Unsent,
     Sent,
     Nacked,
@@ -279,7 +279,7 @@ enum Stage {
 impl User {
     fn unsent(cx: &Context<'_>, drains: bool) -> Self {
         Self {
-            stage: Stage::Unsent,
+            stage: DropStage::Unsent,
             since: cx.now,
             drains,
         }
@@ -291,27 +291,27 @@ impl User {
         cx: &Context<'_>,
         (url, name): &Key,
         is_all_sent: bool,
-    ) -> Option<Stage> {
-        if self.stage == Stage::Acked {
+    ) -> Option<DropStage> {
+        if self.stage == DropStage::Acked {
             // The answers to later versions of the referrer do not bring this one back.
-            return Some(Stage::Acked);
+            return Some(DropStage::Acked);
         }
         let client = cx.requested(url)?;
         if client.uses_previous(name) {
-            Some(Stage::Nacked)
-        } else if self.stage == Stage::Unsent && !is_all_sent {
+            Some(DropStage::Nacked)
+        } else if self.stage == DropStage::Unsent && !is_all_sent {
             // No response awaits an answer yet, which must not be mistaken for an ACK.
-            Some(Stage::Unsent)
+            Some(DropStage::Unsent)
         } else if client.awaits(name) {
-            Some(Stage::Sent)
+            Some(DropStage::Sent)
         } else {
-            Some(Stage::Acked)
+            Some(DropStage::Acked)
         }
     }
 
-    fn enter(&mut self, stage: Stage, now: Duration) {
+    fn enter(&mut self, stage: DropStage, now: Duration) {
         // The limit for a silent client counts from the permission, not from the sending.
-        let was_just_sent = self.stage == Stage::Unsent && stage == Stage::Sent;
+        let was_just_sent = self.stage == DropStage::Unsent && stage == DropStage::Sent;
         if stage != self.stage && !was_just_sent {
             self.since = now;
         }
@@ -322,10 +322,10 @@ impl User {
     fn end(&self, cx: &Context<'_>) -> Duration {
         let times = cx.times;
         let duration = match self.stage {
-            Stage::Nacked => Duration::MAX,
-            Stage::Unsent | Stage::Sent => times.max_removal_delay(),
-            Stage::Acked if self.drains => times.drain_time().saturating_add(times.grace_period()),
-            Stage::Acked => times.grace_period(),
+            DropStage::Nacked => Duration::MAX,
+            DropStage::Unsent | DropStage::Sent => times.max_removal_delay(),
+            DropStage::Acked if self.drains => times.drain_time().saturating_add(times.grace_period()),
+            DropStage::Acked => times.grace_period(),
         };
         self.since.saturating_add(duration)
     }

@@ -115,7 +115,7 @@ struct NetworkExtAuthz {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct NetworkRbac {
+struct NetworkRbacRules {
     #[prost(message, optional, tag = "1")]
     rules: Option<RbacRules>,
     #[prost(bytes = "bytes", optional, tag = "6")]
@@ -363,7 +363,7 @@ pub(crate) fn work_of_network_filter(config: &Any) -> (Role, Option<MetadataSwit
     let value = config.value.clone();
     match extension_type(config) {
         "filters.network.rbac.v3.RBAC" => {
-            let admits_all = NetworkRbac::decode(value).is_ok_and(|rbac| {
+            let admits_all = NetworkRbacRules::decode(value).is_ok_and(|rbac| {
                 rbac.matcher.is_none() && !rbac.rules.as_ref().is_some_and(can_deny)
             });
             if admits_all {

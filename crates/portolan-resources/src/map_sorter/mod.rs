@@ -10,10 +10,10 @@ use portolan_core::{Name, Resource, ResourceBuilder, TypeUrl};
 use portolan_types::FILE_DESCRIPTOR_SET;
 
 pub use self::error::MapSortError;
-use self::schema::Schema;
+use self::schema::MapSchema;
 
-static XDS: LazyLock<Arc<Schema>> = LazyLock::new(|| {
-    let mut schema = Schema::default();
+static XDS: LazyLock<Arc<MapSchema>> = LazyLock::new(|| {
+    let mut schema = MapSchema::default();
     let added = schema.add(FILE_DESCRIPTOR_SET);
     added.expect("the committed schema decodes, and has its imports");
     Arc::new(schema)
@@ -45,7 +45,7 @@ static XDS: LazyLock<Arc<Schema>> = LazyLock::new(|| {
 /// The descriptors of Envoy's API add 0.7 MB to a program that uses a sorter. Clones share all descriptors.
 #[derive(Clone, Debug)]
 pub struct MapSorter {
-    schema: Arc<Schema>,
+    schema: Arc<MapSchema>,
 }
 
 impl MapSorter {

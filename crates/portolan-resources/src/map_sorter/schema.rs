@@ -10,14 +10,14 @@ use prost::Message as _;
 use super::MapSortError;
 
 #[derive(Clone, Default)]
-pub(super) struct Schema {
+pub(super) struct MapSchema {
     /// Indices of `messages`, by full name.
     names: BTreeMap<String, usize>,
-    messages: Vec<MessageType>,
+    messages: Vec<SortedType>,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct MessageType {
+pub(super) struct SortedType {
     pub(super) name: String,
     pub(super) is_map_entry: bool,
     /// The index of the type of each field with a message, by field number.
@@ -26,7 +26,7 @@ pub(super) struct MessageType {
     is_declared: bool,
 }
 
-impl Schema {
+impl MapSchema {
     /// Adds an encoded `FileDescriptorSet`.
     pub(super) fn add(&mut self, set: &[u8]) -> Result<(), MapSortError> {
         let invalid = |reason| MapSortError::Descriptors { reason };
@@ -40,19 +40,19 @@ impl Schema {
             }
         }
         match self.messages.iter().find(|message| !message.is_declared) {
-            Some(MessageType { name, .. }) => Err(invalid(format!(
+            Some(SortedType { name, .. }) => Err(invalid(format!(
                 "a field has the unknown type {name:?}; write the set with `--include_imports`"
             ))),
             None => Ok(()),
         }
     }
 
-    pub(super) fn find(&self, name: &str) -> Option<&MessageType> {
+    pub(super) fn find(&self, name: &str) -> Option<&SortedType> {
         self.names.get(name).map(|index| &self.messages[*index])
     }
 
     /// The type of a field, if the field is known and has a message.
-    pub(super) fn field(&self, of: &MessageType, number: u32) -> Option<&MessageType> {
+    pub(super) fn field(&self, of: &SortedType, number: u32) -> Option<&SortedType> {
         of.fields.get(&number).map(|index| &self.messages[*index])
     }
 
@@ -79,16 +79,16 @@ impl Schema {
     fn index(&mut self, name: &str) -> usize {
         let name = name.trim_start_matches('.');
         *self.names.entry(name.to_owned()).or_insert_with(|| {
-            self.messages.push(MessageType {
+            self.messages.push(SortedType {
                 name: name.to_owned(),
-                ..MessageType::default()
+                ..SortedType::default()
             });
             self.messages.len() - 1
         })
     }
 }
 
-impl fmt::Debug for Schema {
+impl fmt::Debug for MapSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} message types", self.messages.len())
     }

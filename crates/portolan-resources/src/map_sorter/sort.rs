@@ -7,7 +7,7 @@ use portolan_core::internal::field_numbers::any;
 use portolan_core::internal::protobuf::{self, Value, Wire};
 use prost::Message as _;
 
-use super::schema::{MessageType, Schema};
+use super::schema::{SortedType, MapSchema};
 
 const ANY: &str = "google.protobuf.Any";
 const ENTRY_KEY: u32 = 1;
@@ -16,7 +16,7 @@ const ENTRY_KEY: u32 = 1;
 const MAX_DEPTH: usize = 100;
 
 /// Returns the first fault with its place. A fault leaves its own message unsorted, but not the others.
-pub(super) fn maps(schema: &Schema, message: &MessageType, bytes: &mut [u8]) -> Result<(), String> {
+pub(super) fn maps(schema: &MapSchema, message: &SortedType, bytes: &mut [u8]) -> Result<(), String> {
     let mut walk = Walk {
         schema,
         fault: None,
@@ -26,7 +26,7 @@ pub(super) fn maps(schema: &Schema, message: &MessageType, bytes: &mut [u8]) -> 
 }
 
 struct Walk<'a> {
-    schema: &'a Schema,
+    schema: &'a MapSchema,
     fault: Option<String>,
 }
 
@@ -41,7 +41,7 @@ struct Entry {
 
 impl Walk<'_> {
     /// `start` is the offset of `bytes` in the resource.
-    fn sort(&mut self, message: &MessageType, bytes: &mut [u8], start: usize, depth: usize) {
+    fn sort(&mut self, message: &SortedType, bytes: &mut [u8], start: usize, depth: usize) {
         let name = &message.name;
         if depth > MAX_DEPTH {
             self.fault.get_or_insert_with(|| {
@@ -87,7 +87,7 @@ impl Walk<'_> {
 }
 
 /// The type of the content of an `Any`. Its URL can come after the content.
-fn packed_type<'a>(schema: &'a Schema, any: &[u8]) -> Option<&'a MessageType> {
+fn packed_type<'a>(schema: &'a MapSchema, any: &[u8]) -> Option<&'a SortedType> {
     let url = protobuf::last(any, any::TYPE_URL, Wire::Bytes).ok()??;
     let url = std::str::from_utf8(url.bytes()?).ok()?;
     schema.find(url.rsplit('/').next()?)

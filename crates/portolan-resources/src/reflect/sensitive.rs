@@ -24,7 +24,7 @@ pub fn is_sensitive_field(full_name: &str) -> bool {
     SENSITIVE.contains(full_name)
 }
 
-fn add_marked(scope: &str, messages: &[MessageType], names: &mut HashSet<String>) {
+fn add_marked(scope: &str, messages: &[SensitiveType], names: &mut HashSet<String>) {
     for message in messages {
         let name = format!("{scope}.{}", message.name);
         for field in &message.fields {
@@ -50,21 +50,21 @@ struct File {
     #[prost(string, tag = "2")]
     package: String,
     #[prost(message, repeated, tag = "4")]
-    messages: Vec<MessageType>,
+    messages: Vec<SensitiveType>,
 }
 
 #[derive(Message)]
-struct MessageType {
+struct SensitiveType {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(message, repeated, tag = "2")]
-    fields: Vec<Field>,
+    fields: Vec<SensitiveField>,
     #[prost(message, repeated, tag = "3")]
     nested: Vec<Self>,
 }
 
 #[derive(Message)]
-struct Field {
+struct SensitiveField {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(message, optional, tag = "8")]

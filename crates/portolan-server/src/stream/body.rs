@@ -8,7 +8,7 @@
 //!  transport                                    stream's task
 //!  ResponseBody::poll_frame ── nothing queued ──▶ Flag::Writable
 //!        ▲                                            │ computes one response from the newest data
-//!        └────────── frames ◀──────────────── Outlet::send
+//!        └────────── frames ◀──────────────── ResponseSender::send
 //! ```
 //!
 //! The transport requests the next frame before the client can receive it, so one response can be ready early. The session

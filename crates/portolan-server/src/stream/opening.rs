@@ -66,7 +66,7 @@ pub(super) async fn open(
     let mut view = open_view(stream, &node)?;
     stream.info.set_group(view.group());
     if call.method != Method::Fetch {
-        stream.info.set_standing(view.wake_selectively());
+        stream.info.set_idle_progress(view.wake_selectively());
     }
     stream
         .server

@@ -39,12 +39,12 @@ const MAX_STREAMS: usize = 100_000;
 pub(crate) struct RecentStreams {
     /// If the server trusts all claims, no stream has a [`Resync`], and the state stays empty.
     distrusted: Option<Claims>,
-    state: Mutex<EndedStreams>,
+    state: Mutex<PreviousStreams>,
     hasher: RandomState,
 }
 
 #[derive(Debug, Default)]
-struct EndedStreams {
+struct PreviousStreams {
     /// When the streams ended after which the server knew the resources of their nodes.
     ended: HashMap<u64, Instant>,
     /// The same in the order of time, including streams that a later one has continued.

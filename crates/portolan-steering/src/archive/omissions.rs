@@ -29,11 +29,11 @@ const IDENTIFIERS: [&str; 4] = [
 #[derive(Debug)]
 pub(crate) struct OmissionWarnings {
     start: Instant,
-    state: Mutex<State>,
+    state: Mutex<OmissionState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct OmissionState {
     reported: HashSet<(TypeUrl, Name)>,
     limit: LogLimit,
 }
@@ -69,7 +69,7 @@ impl Default for OmissionWarnings {
     }
 }
 
-impl State {
+impl OmissionState {
     /// Like [`LogLimit::next_line`]. A suppressed resource gets its line when a store omits it again.
     fn next_line(&mut self, resource: &Resource, now: Duration) -> Option<u64> {
         let key = (resource.type_url().clone(), resource.name().clone());
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn each_name_is_reported_once_and_an_sds_secret_never() {
-        let mut state = State::default();
+        let mut state = OmissionState::default();
         let mut line = |url, body| state.next_line(&resource(url, "a", body), Duration::ZERO);
         assert_eq!(line(ROUTE, b"1"), Some(0));
         assert_eq!(line(ROUTE, b"2"), None);
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_suppressed_resource_is_reported_at_its_next_omission() {
-        let mut state = State::default();
+        let mut state = OmissionState::default();
         let routes =
             Vec::from_iter((0..15).map(|number| resource(ROUTE, &number.to_string(), b"")));
         let lines = [0, 1, 2].map(|second| {

@@ -17,7 +17,7 @@ use crate::configuration::{Omitted, has_no_names};
 /// A log whose contents are all present and intact. It needs nothing more from the file.
 #[derive(Default)]
 pub(super) struct SetLog {
-    by_type: BTreeMap<TypeUrl, Vec<Difference>>,
+    by_type: BTreeMap<TypeUrl, Vec<SetDifference>>,
 }
 
 /// The set at one position of a log.
@@ -28,7 +28,7 @@ pub(super) struct RestoredSet {
 }
 
 /// The changes from the previous set of the same type.
-struct Difference {
+struct SetDifference {
     position: u32,
     removals: Vec<String>,
     /// They follow the removals, and include the pending names.
@@ -51,7 +51,7 @@ impl SetLog {
             let url = TypeUrl::from(stored.type_url.as_str());
             let differences = log.by_type.entry(url.clone()).or_default();
             let omitted = differences.last().map(|last| Arc::clone(&last.omitted));
-            let mut difference = Difference {
+            let mut difference = SetDifference {
                 position,
                 removals: Vec::new(),
                 upserts: Vec::new(),
@@ -98,7 +98,7 @@ impl SetLog {
     }
 }
 
-impl Difference {
+impl SetDifference {
     fn read(
         &mut self,
         url: &TypeUrl,
@@ -165,7 +165,7 @@ impl Upsert {
 }
 
 /// The set after each difference. Successive sets share their unchanged parts.
-fn replay(differences: &[Difference]) -> Vec<ResourceSet> {
+fn replay(differences: &[SetDifference]) -> Vec<ResourceSet> {
     let mut sets = Vec::with_capacity(differences.len());
     let mut set = ResourceSet::empty();
     for difference in differences {
@@ -190,7 +190,7 @@ fn replay(differences: &[Difference]) -> Vec<ResourceSet> {
 }
 
 /// The set after all differences. It decodes no resource that a later difference replaces or removes.
-fn last_set(differences: &[Difference]) -> ResourceSet {
+fn last_set(differences: &[SetDifference]) -> ResourceSet {
     let mut settled_names = HashSet::<&str, FastHasher>::default();
     let mut edit = ResourceSet::empty().edit();
     for difference in differences.iter().rev() {

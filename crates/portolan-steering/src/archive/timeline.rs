@@ -20,7 +20,7 @@ pub(crate) struct Period {
 
 /// How the nodes of this replica answered a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Answers {
+pub(crate) struct AckSummary {
     pub(crate) config: ConfigId,
     pub(crate) has_ack: bool,
     pub(crate) has_nack: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Answers {
     pub(crate) had_no_nodes: bool,
 }
 
-impl Answers {
+impl AckSummary {
     /// The NACKs that led to a quarantine do not count against the rest of the configuration.
     pub(crate) fn is_nacked(&self) -> bool {
         match self.sent_instead {

@@ -17,7 +17,7 @@ use crate::decisions::{DecisionChange, Decisions, Until};
 use crate::driver::Driver;
 use crate::fleet::Outage;
 use crate::fleet::order::Revision;
-use crate::group::{Group, KeepingNode, PlacedNode, Placement, PlannedStep, Reception};
+use crate::group::{Group, KeepingNode, PlacedNode, Placement, PlannedStep, ConfigAckStatus};
 use crate::quarantine::QuarantineChange;
 use crate::registry::Groups;
 use crate::rollout::RolloutChange;
@@ -145,9 +145,9 @@ impl Steering {
     /// An entry for each configuration in the history of a group.
     #[doc(hidden)]
     #[must_use]
-    pub fn receptions(&self, group: &str) -> Vec<Reception> {
+    pub fn ack_statuses(&self, group: &str) -> Vec<ConfigAckStatus> {
         let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().receptions())
+        driver.map_or_else(Vec::new, |driver| driver.group().ack_statuses())
     }
 
     /// A configuration from the [history](GroupStatus::history) of a group, in the last snapshot that had it. The snapshot can

@@ -12,19 +12,19 @@ use std::sync::{Arc, LazyLock};
 #[derive(Clone)]
 pub(crate) enum OnDemand<T> {
     Decoded(T),
-    Stored(StoredKey, Arc<LazyLock<T, Decode<T>>>),
+    Stored(StoredValueId, Arc<LazyLock<T, Decode<T>>>),
 }
 
 pub(crate) type Decode<T> = Box<dyn FnOnce() -> T + Send>;
 
 /// Identifies a stored value and its clones within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct StoredKey(u64);
+pub(crate) struct StoredValueId(u64);
 
 impl<T> OnDemand<T> {
     pub(crate) fn stored(decode: impl FnOnce() -> T + Send + 'static) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let key = StoredKey(NEXT.fetch_add(1, Ordering::Relaxed));
+        let key = StoredValueId(NEXT.fetch_add(1, Ordering::Relaxed));
         let decode: Decode<T> = Box::new(decode);
         Self::Stored(key, Arc::new(LazyLock::new(decode)))
     }
@@ -37,7 +37,7 @@ impl<T> OnDemand<T> {
         }
     }
 
-    pub(crate) fn stored_key(&self) -> Option<StoredKey> {
+    pub(crate) fn stored_key(&self) -> Option<StoredValueId> {
         match self {
             Self::Decoded(_) => None,
             Self::Stored(key, _) => Some(*key),

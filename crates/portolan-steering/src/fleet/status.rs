@@ -128,10 +128,10 @@ impl Fleet {
             nacked: progress.nacked.len(),
             waiting: progress.waiting,
             failure: cohort.failure().map(str::to_owned),
-            soak_ends: progress.outlook.soak_ends,
+            soak_ends: progress.step_status.soak_ends,
             waits_for: cohort
                 .waits_for()
-                .or_else(|| progress.outlook.waits_for.clone()),
+                .or_else(|| progress.step_status.waits_for.clone()),
         })
     }
 }

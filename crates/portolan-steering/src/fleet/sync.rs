@@ -183,7 +183,7 @@ impl Fleet {
                 changed: Some(now),
             };
             if !self.settings.is_shared {
-                // No other replica uses the store, so the report is from an earlier process. Only its seats still count.
+                // No other replica uses the store, so the report is from an earlier process. Only its slots still count.
                 other.changed = None;
                 other.report.first_step = None;
                 other.report.votes = Vec::new();

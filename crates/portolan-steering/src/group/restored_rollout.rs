@@ -2,7 +2,7 @@
 //!
 //! A replica stops during the rollout of `v2`. Its nodes move to the standby, where the rollout completes. After its start, the first
 //! replica would wait for canaries for ever, and give `v1` to each new node. Instead, `v2` becomes an
-//! [untried](super::offers::arrivals) model, as on a standby, and a node that arrives with `v1` starts the rollout again.
+//! [untried](super::choices::arrivals) model, as on a standby, and a node that arrives with `v1` starts the rollout again.
 
 use std::time::Duration;
 

@@ -91,7 +91,7 @@ impl GroupRollout {
         let mut health_check = None;
         if let Some(plan) = plan {
             if !settings.is_shared && state.archive.ledger.is_local() {
-                judge.report_seats_at_once(now);
+                judge.report_slots_at_once(now);
             }
             let mut observed = tally.observed(settings.quorum);
             observed.is_isolated = state.is_isolated();

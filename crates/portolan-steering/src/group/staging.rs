@@ -26,7 +26,7 @@ pub(crate) struct Staging {
 
 /// The effect of a slow write.
 #[derive(Debug)]
-pub(crate) enum Hurry {
+pub(crate) enum SlowWriteAction {
     Endpoints(Config),
     Everything(Config),
 }
@@ -85,7 +85,7 @@ impl Staging {
         Some(self.models.drain(..count).next_back()?.1)
     }
 
-    /// The time at which [`hurry`](Self::hurry) has a result.
+    /// The time at which [`slow_write_action`](Self::slow_write_action) has a result.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         if self.models.is_empty() {
             return None;
@@ -99,7 +99,7 @@ impl Staging {
     }
 
     /// `current` is the model that the nodes have from the model source.
-    pub(crate) fn hurry(&mut self, current: Option<&Config>, now: Duration) -> Option<Hurry> {
+    pub(crate) fn slow_write_action(&mut self, current: Option<&Config>, now: Duration) -> Option<SlowWriteAction> {
         if now < self.deadline()? {
             return None;
         }
@@ -108,10 +108,10 @@ impl Staging {
         let replaces_config = current.is_some_and(|current| current.id != newest.id);
         if is_overdue || !replaces_config {
             self.discard();
-            return Some(Hurry::Everything(newest));
+            return Some(SlowWriteAction::Everything(newest));
         }
         self.has_gone_ahead = true;
-        Some(Hurry::Endpoints(newest))
+        Some(SlowWriteAction::Endpoints(newest))
     }
 
     fn config_wait(&self) -> Duration {
@@ -157,11 +157,11 @@ mod tests {
     #[test]
     fn endpoints_pass_a_slow_write_first_and_the_configuration_later() {
         let (mut staging, current) = (staged(&["b"]), model("a"));
-        let mut hurry = |now| staging.hurry(Some(&current), now);
-        assert!(hurry(WAIT / 2).is_none());
-        assert!(matches!(hurry(WAIT), Some(Hurry::Endpoints(_))));
-        assert!(hurry(19 * WAIT).is_none());
-        assert!(matches!(hurry(20 * WAIT), Some(Hurry::Everything(_))));
+        let mut slow_write_action = |now| staging.slow_write_action(Some(&current), now);
+        assert!(slow_write_action(WAIT / 2).is_none());
+        assert!(matches!(slow_write_action(WAIT), Some(SlowWriteAction::Endpoints(_))));
+        assert!(slow_write_action(19 * WAIT).is_none());
+        assert!(matches!(slow_write_action(20 * WAIT), Some(SlowWriteAction::Everything(_))));
         assert!(staging.ended(1, 21 * WAIT).is_none());
     }
 }

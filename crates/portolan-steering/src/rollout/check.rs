@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::turnover::Attendance;
+use super::turnover::ConnectedNodes;
 
 /// A call outlasts an absence of all its canaries for this time, so that a reconnection neither repeats it nor hides its error.
 const RECONNECTION: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ impl CheckCall {
         }
     }
 
-    pub(super) fn note_attendance(&mut self, nodes: &Attendance, now: Duration) {
+    pub(super) fn note_connected_nodes(&mut self, nodes: &ConnectedNodes, now: Duration) {
         let is_attended = self
             .canaries
             .iter()

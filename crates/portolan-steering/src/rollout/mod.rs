@@ -7,10 +7,9 @@
 //! 1. In each pass, a replica adds its streams to a `tally`. That of A has two canaries that have ACKed.
 //! 2. The `judge` of A returns a report, which becomes part of the stored `state`. The judge of B does the same.
 //! 3. Both judges now count three ACKs (`step`). Each one starts its own soak time, and calls the health `check` for its own canaries.
-//! 4. A canary crashes after 10 s. The `turnover` shows its empty seat, and the soak time does not end until a successor has soaked.
+//! 4. A canary crashes after 10 s. The `turnover` shows its empty slot, and the soak time does not end until a successor has soaked.
 //! 5. When no report is soaking any longer, the first judge to see that returns `Pass`.
 //!
-//! A *roll* is the part of a report that counts the nodes which come and go, and the labelled ones.
 
 mod check;
 mod judge;
@@ -21,7 +20,7 @@ mod step;
 mod tally;
 mod turnover;
 
-pub(crate) use self::judge::{EXPIRY, Judge, Outlook};
+pub(crate) use self::judge::{EXPIRY, Judge, StepStatus};
 pub(crate) use self::state::{RankedNode, Report, Rollout, RolloutChange};
 pub(crate) use self::tally::{Common, Outcome, Subscriber, Tally};
 pub(crate) use self::turnover::Presence;

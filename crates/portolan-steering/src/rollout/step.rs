@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::check::CheckCall;
 use super::plan::RolloutPlan;
 use super::starting::{Awaited, Stage};
-use super::state::{Roll, Rollout};
-use super::turnover::{Attendance, Seats, Turnover};
+use super::state::{NodeCounts, Rollout};
+use super::turnover::{ConnectedNodes, Slots, Turnover};
 
 /// The time that the other replicas have for their first report.
 pub(super) const FIRST_REPORTS: Duration = Duration::from_secs(1);
@@ -27,16 +27,16 @@ pub(super) struct StepState {
     pub(super) soak_end: Option<Duration>,
     /// The last health check.
     pub(super) check: Option<CheckCall>,
-    pub(super) seats: Seats,
+    pub(super) slots: Slots,
     pub(super) awaited: Awaited,
-    /// The time from which the roll of this replica is [original](Roll::is_original). `None` if it came later than the others.
+    /// The time from which the node count of this replica is [original](NodeCounts::is_original). `None` if it came later than the others.
     original_from: Option<Duration>,
-    /// The last roll of each other replica. An earlier release removes them from the record whenever it writes.
-    rolls: BTreeMap<u64, Roll>,
+    /// The last node count of each other replica. An earlier release removes them from the record whenever it writes.
+    counts_by_replica: BTreeMap<u64, NodeCounts>,
     /// The sum of the rolls of the live replicas, and whether each of them has one.
-    pub(super) roll: Roll,
+    pub(super) node_counts: NodeCounts,
     pub(super) is_roll_complete: bool,
-    /// The turnover of `roll`, with the seats of stopped replicas.
+    /// The turnover of `node_counts`, with the slots of stopped replicas.
     pub(super) turnover: Turnover,
     /// The lost canaries for whose successors the step waits.
     pub(super) missing: usize,
@@ -45,11 +45,11 @@ pub(super) struct StepState {
 }
 
 impl StepState {
-    pub(super) fn new(rollout: &Rollout, seats: Seats, now: Duration) -> Self {
+    pub(super) fn new(rollout: &Rollout, slots: Slots, now: Duration) -> Self {
         let mut original_from = Some(now + FIRST_REPORTS);
         for (_, report) in &rollout.reports {
             if report.is_original_in(rollout.step) {
-                // The step began without this replica, whose nodes may have had their seats on another one.
+                // The step began without this replica, whose nodes may have had their slots on another one.
                 original_from = None;
             }
         }
@@ -57,7 +57,7 @@ impl StepState {
             number: rollout.step,
             began: now,
             original_from,
-            seats,
+            slots,
             ..Self::default()
         }
     }
@@ -135,75 +135,75 @@ impl StepState {
         ]
     }
 
-    /// Makes the roll original from now on, unless the step began without this replica.
-    pub(super) fn claim_seats(&mut self, now: Duration) {
+    /// Makes the node count original from now on, unless the step began without this replica.
+    pub(super) fn assign_slots(&mut self, now: Duration) {
         self.original_from = self.original_from.map(|from| from.min(now));
     }
 
-    pub(super) fn forget_void_check(&mut self, nodes: &Attendance, now: Duration) {
+    pub(super) fn forget_void_check(&mut self, nodes: &ConnectedNodes, now: Duration) {
         if let Some(check) = &mut self.check {
-            check.note_attendance(nodes, now);
+            check.note_connected_nodes(nodes, now);
             if check.is_void(now) {
                 self.check = None;
             }
         }
     }
 
-    /// Completes the roll of this replica, and starts the sum with it.
-    pub(super) fn call_roll(
+    /// Completes the node count of this replica, and starts the sum with it.
+    pub(super) fn count_nodes(
         &mut self,
-        own: &mut Roll,
-        nodes: &Attendance,
+        own: &mut NodeCounts,
+        nodes: &ConnectedNodes,
         soak_time: Duration,
         now: Duration,
     ) {
-        own.turnover = self.seats.count(nodes, soak_time, now);
+        own.turnover = self.slots.count(nodes, soak_time, now);
         own.is_original = self.original_from.is_some_and(|from| now >= from);
-        self.roll = own.clone();
+        self.node_counts = own.clone();
         self.is_roll_complete = true;
     }
 
     pub(super) fn remember_rolls(&mut self, rollout: &Rollout, own_replica: u64) {
         for (replica, report) in &rollout.reports {
             if *replica != own_replica
-                && let Some(roll) = report.roll_in(rollout.step)
+                && let Some(node_counts) = report.node_counts_in(rollout.step)
             {
-                self.rolls.insert(*replica, roll.clone());
+                self.counts_by_replica.insert(*replica, node_counts.clone());
             }
         }
     }
 
     /// Forgets the rolls of the replicas whose heartbeat the judge does not know.
     pub(super) fn retain_rolls<T>(&mut self, heartbeats: &BTreeMap<u64, T>) {
-        self.rolls
+        self.counts_by_replica
             .retain(|replica, _| heartbeats.contains_key(replica));
     }
 
-    /// Adds the roll of a live replica to the sum.
-    pub(super) fn add_roll(&mut self, replica: u64) {
-        let Some(roll) = self.rolls.get(&replica) else {
+    /// Adds the node count of a live replica to the sum.
+    pub(super) fn add_node_counts(&mut self, replica: u64) {
+        let Some(node_counts) = self.counts_by_replica.get(&replica) else {
             self.is_roll_complete = false;
             return;
         };
-        self.roll.turnover.add(&roll.turnover);
-        self.roll.labelled += roll.labelled;
-        self.roll.labelled_nacks += roll.labelled_nacks;
+        self.node_counts.turnover.add(&node_counts.turnover);
+        self.node_counts.labelled += node_counts.labelled;
+        self.node_counts.labelled_nacks += node_counts.labelled_nacks;
     }
 
     /// Must run after all rolls were added. `has_others` is set if some nodes are no canaries.
     pub(super) fn count_missing(
         &mut self,
         own: &Turnover,
-        nodes: &Attendance,
+        nodes: &ConnectedNodes,
         has_others: bool,
         now: Duration,
     ) {
-        self.turnover.clone_from(&self.roll.turnover);
+        self.turnover.clone_from(&self.node_counts.turnover);
         // Without all rolls, the nodes of a stopped replica may have moved to an earlier release, which does not count them.
         if self.is_roll_complete {
             self.turnover.include(self.original_turnover(own), nodes);
         }
-        self.seats.gather(&self.turnover, now);
+        self.slots.gather(&self.turnover, now);
         self.missing = self.turnover.missing(has_others);
         if self.missing > 0 && self.turnover.has_successors(has_others) {
             self.had_successors = true;
@@ -216,9 +216,9 @@ impl StepState {
         if self.original_from.is_some() {
             sum.add(own);
         }
-        for roll in self.rolls.values() {
-            if roll.is_original {
-                sum.add(&roll.turnover);
+        for node_counts in self.counts_by_replica.values() {
+            if node_counts.is_original {
+                sum.add(&node_counts.turnover);
             }
         }
         sum

@@ -10,8 +10,8 @@ use portolan_core::{Resource, ResourceSet, ValueId};
 
 use super::plan::Canary;
 use super::starting::Unanswered;
-use super::state::{Report, Roll};
-use super::turnover::{Attendance, Presence};
+use super::state::{Report, NodeCounts};
+use super::turnover::{ConnectedNodes, Presence};
 use crate::configuration::ConfigId;
 
 /// A voter has the greatest outcome of its streams.
@@ -47,7 +47,7 @@ pub(crate) struct Tally {
     pub(crate) nacked_in: BTreeSet<String>,
     /// The different sets of clusters that the canaries have ACKed.
     clusters: HashMap<ValueId, ResourceSet>,
-    attendance: Attendance,
+    connected_nodes: ConnectedNodes,
 }
 
 #[derive(Debug)]
@@ -88,7 +88,7 @@ pub(crate) struct Observed {
     pub(crate) has_unaffected_canaries: bool,
     /// Whether further groups, and therefore canaries, can still join the rollout.
     pub(crate) is_open: bool,
-    pub(super) attendance: Attendance,
+    pub(super) connected_nodes: ConnectedNodes,
 }
 
 impl Observed {
@@ -150,7 +150,7 @@ impl Tally {
     }
 
     pub(crate) fn add_present(&mut self, node: &str, stream: Presence) {
-        let oldest = self.attendance.present.entry(node.to_owned());
+        let oldest = self.connected_nodes.present.entry(node.to_owned());
         let oldest = oldest.or_insert(stream);
         if stream.opened < oldest.opened {
             *oldest = stream;
@@ -158,7 +158,7 @@ impl Tally {
     }
 
     pub(crate) fn add_ended(&mut self, node: String, stream: Presence) {
-        self.attendance.ended.push((node, stream));
+        self.connected_nodes.ended.push((node, stream));
     }
 
     pub(crate) fn has_acks(&self) -> bool {
@@ -174,12 +174,12 @@ impl Tally {
         voters.len()
     }
 
-    /// Moves the attendance into the result, so a tally serves one run of the judge.
+    /// Moves the connected nodes into the result, so a tally serves one run of the judge.
     pub(crate) fn observed(&mut self, quorum: usize) -> Observed {
         let mut observed = Observed {
             report: self.report_on_canaries(quorum),
             unanswered: self.unanswered(),
-            attendance: std::mem::take(&mut self.attendance),
+            connected_nodes: std::mem::take(&mut self.connected_nodes),
             ..Observed::default()
         };
         for other in &self.others {
@@ -200,10 +200,10 @@ impl Tally {
 
     fn report_on_canaries(&self, quorum: usize) -> Report {
         let mut report = Report::default();
-        let mut roll = Roll::default();
+        let mut node_counts = NodeCounts::default();
         for (name, voter) in &self.canaries {
             if voter.is_labelled {
-                roll.labelled += 1;
+                node_counts.labelled += 1;
             }
             match &voter.outcome {
                 Outcome::Acked => {
@@ -215,7 +215,7 @@ impl Tally {
                 Outcome::Nacked(error) => {
                     report.coverage.nacked |= voter.resources;
                     if voter.is_labelled {
-                        roll.labelled_nacks += 1;
+                        node_counts.labelled_nacks += 1;
                     }
                     // A quorum fails the step, so further names would only enlarge the record.
                     if report.nacked.len() < quorum {
@@ -225,7 +225,7 @@ impl Tally {
                 }
             }
         }
-        report.roll = Some(roll);
+        report.node_counts = Some(node_counts);
         report
     }
 

@@ -8,10 +8,10 @@ use super::decision_store::{DecisionStore, StoreError, StoreFuture};
 
 /// Holds decisions until the process ends. Clones share the content.
 #[derive(Clone, Default)]
-pub struct MemoryStore(watch::Sender<Content>);
+pub struct MemoryStore(watch::Sender<MemoryContent>);
 
 #[derive(Default)]
-struct Content {
+struct MemoryContent {
     revision: u64,
     values: BTreeMap<String, (u64, Vec<u8>)>,
 }
@@ -37,7 +37,7 @@ impl DecisionStore for MemoryStore {
         expected: u64,
         value: Option<Vec<u8>>,
     ) -> StoreFuture<'a, bool> {
-        let is_written = self.0.send_if_modified(|Content { revision, values }| {
+        let is_written = self.0.send_if_modified(|MemoryContent { revision, values }| {
             if values.get(key).map_or(0, |(revision, _)| *revision) != expected {
                 return false;
             }

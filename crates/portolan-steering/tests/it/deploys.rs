@@ -7,7 +7,7 @@ use portolan_core::well_known::ROUTE;
 use portolan_core::{
     Name, Node, Peer, ReportedVersions, Snapshot, Source as _, SubscriptionChange, View,
 };
-use portolan_steering::{ConfigId, Reception};
+use portolan_steering::{ConfigId, ConfigAckStatus};
 use portolan_testkit::fixture;
 use tempfile::{TempDir, tempdir};
 
@@ -76,10 +76,10 @@ fn id(cluster: &str) -> ConfigId {
     ConfigId::of(&model(cluster))
 }
 
-fn reception(replica: &Replica, cluster: &str) -> Reception {
-    let receptions = replica.0.steering().receptions(GROUP);
-    let mut receptions = receptions.into_iter();
-    receptions.find(|past| past.id == id(cluster)).unwrap()
+fn ack_status(replica: &Replica, cluster: &str) -> ConfigAckStatus {
+    let ack_statuses = replica.0.steering().ack_statuses(GROUP);
+    let mut ack_statuses = ack_statuses.into_iter();
+    ack_statuses.find(|past| past.id == id(cluster)).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,7 +150,7 @@ async fn an_interrupted_change_does_not_become_the_served_configuration() {
         assert_eq!(replica.status().served, id("a"));
         assert_eq!(routes(&fleet), "aaaaaa");
         assert_eq!(route_of_new_node(&replica).await, "a");
-        assert_eq!(reception(&replica, "b").periods_ago, None);
+        assert_eq!(ack_status(&replica, "b").periods_ago, None);
 
         let replica = redeploy(&directory, replica, &mut fleet, &invalid("c")).await;
         assert_eq!(replica.status().served, id("a"));
@@ -163,7 +163,7 @@ async fn an_interrupted_change_is_a_doubtful_target_while_only_canaries_have_ret
     replica.publish(&model("b"));
     run(&mut fleet, 2).await;
     let replica = redeploy(&directory, replica, &mut fleet, &model("c")).await;
-    let doubts = || ["a", "b"].map(|cluster| reception(&replica, cluster).is_doubtful_base);
+    let doubts = || ["a", "b"].map(|cluster| ack_status(&replica, cluster).is_doubtful_base);
     move_to(&replica, &mut fleet[..3]);
     run(&mut fleet, 1).await;
     assert_eq!(doubts(), [false, true]);
@@ -297,7 +297,7 @@ async fn a_deployed_change_that_is_overtaken_has_reached_only_some_nodes() {
     replica.publish(&model("c"));
     run(&mut fleet, 20).await;
     assert_eq!(routes(&fleet), "cccccc");
-    let overtaken = reception(&replica, "b");
+    let overtaken = ack_status(&replica, "b");
     assert_eq!((overtaken.has_ack, overtaken.periods_ago), (true, None));
 }
 
@@ -308,5 +308,5 @@ async fn a_straggler_does_not_erase_the_time_in_which_a_standby_has_served_its_m
     let mut straggler = nodes_with(&model("a")).await.split_off(5);
     move_to(&replica, &mut straggler);
     run(&mut straggler, 1).await;
-    assert_eq!(reception(&replica, "b").periods_ago, Some(1));
+    assert_eq!(ack_status(&replica, "b").periods_ago, Some(1));
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use portolan_steering::{ConfigId, Reception};
+use portolan_steering::{ConfigId, ConfigAckStatus};
 use portolan_testkit::fixture;
 use tempfile::{TempDir, tempdir};
 
@@ -10,11 +10,11 @@ use crate::bed::{Envoy, GROUP, Replica, fleet, model, run, with};
 use crate::disk::{on_disk, restored};
 use crate::disk_endpoints::after_kill;
 
-/// The reception of a configuration on a restarted server, before any node has reconnected.
-fn stored_reception(directory: impl AsRef<Path>, id: ConfigId) -> Reception {
+/// The ACK status of a configuration on a restarted server, before any node has reconnected.
+fn stored_ack_status(directory: impl AsRef<Path>, id: ConfigId) -> ConfigAckStatus {
     let replica = Replica::start(on_disk(directory));
-    let receptions = replica.0.steering().receptions(GROUP);
-    *receptions.iter().find(|it| it.id == id).unwrap()
+    let ack_statuses = replica.0.steering().ack_statuses(GROUP);
+    *ack_statuses.iter().find(|it| it.id == id).unwrap()
 }
 
 /// The nodes have just ACKed a configuration. It needs no transition, whose steps would cause writes.
@@ -31,14 +31,14 @@ async fn an_ack_survives_an_orderly_stop() {
     let (directory, replica, fleet, id) = with_fresh_ack().await;
     drop((replica, fleet));
     run(&mut [], 1).await;
-    assert!(stored_reception(&directory, id).has_ack);
+    assert!(stored_ack_status(&directory, id).has_ack);
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_ack_survives_a_kill_after_a_minute() {
     let (directory, _replica, mut fleet, id) = with_fresh_ack().await;
     run(&mut fleet, 60).await;
-    assert!(stored_reception(after_kill(&directory), id).has_ack);
+    assert!(stored_ack_status(after_kill(&directory), id).has_ack);
 }
 
 #[tokio::test(start_paused = true)]
@@ -47,7 +47,7 @@ async fn a_nack_survives_a_kill_after_a_minute() {
     let (replica, mut fleet) = fleet(on_disk(&directory), 3).await;
     let id = replica.publish(&with(&model("a"), [fixture::static_cluster("x").bad()]));
     run(&mut fleet, 61).await;
-    assert!(stored_reception(after_kill(&directory), id).has_nack);
+    assert!(stored_ack_status(after_kill(&directory), id).has_nack);
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,12 +20,12 @@ pub struct PlainClient {
     sends_acks: bool,
     validator: Validator,
     out: VecDeque<Request>,
-    types: BTreeMap<TypeUrl, TypeMemory>,
+    types: BTreeMap<TypeUrl, PlainType>,
     received: Vec<Response>,
 }
 
 #[derive(Debug, Default)]
-struct TypeMemory {
+struct PlainType {
     names: Vec<Name>,
     version: String,
     nonce: String,
@@ -211,7 +211,7 @@ impl PlainClient {
     }
 }
 
-impl TypeMemory {
+impl PlainType {
     fn take(&mut self, variant: Variant, response: &Response, validator: &Validator) {
         let url = &response.type_url;
         let full_state = [CLUSTER, LISTENER, SCOPED_ROUTE].contains(url);

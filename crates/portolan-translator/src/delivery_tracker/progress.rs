@@ -5,18 +5,18 @@
 
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, Standing};
+use portolan_core::{Generation, Settlement, IdleProgress};
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// The last settlement that the stream has reported.
     last: Option<Settlement>,
     /// The cache's entry of the stream. `None` if the cache wakes the stream for each publication.
-    cache_entry: Option<Arc<dyn Standing>>,
+    cache_entry: Option<Arc<dyn IdleProgress>>,
 }
 
 impl Progress {
-    pub(crate) fn set_cache_entry(&mut self, entry: Arc<dyn Standing>) {
+    pub(crate) fn set_cache_entry(&mut self, entry: Arc<dyn IdleProgress>) {
         self.cache_entry = Some(entry);
     }
 

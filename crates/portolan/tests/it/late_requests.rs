@@ -168,13 +168,13 @@ async fn acked_by(plane: &Plane) -> Vec<&'static str> {
     let node = plane.xds().status().node("canary").unwrap();
     let steering = plane.steering().unwrap();
     let newest = steering.status("edge").unwrap().model;
-    let receptions = steering.receptions("edge");
-    let mut receptions = receptions.iter();
+    let ack_statuses = steering.ack_statuses("edge");
+    let mut ack_statuses = ack_statuses.iter();
     let acks = [
         report.is_accepted(),
         node.is_settled() && !node.is_rejecting(),
         plane.publisher().part_status(BACKEND, "b").state() == PartState::Live,
-        receptions.any(|reception| reception.id == newest && reception.has_ack),
+        ack_statuses.any(|ack_status| ack_status.id == newest && ack_status.has_ack),
     ];
     let reports = ALL_REPORTS.into_iter().zip(acks);
     reports

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::{ROUTE, SCOPED_ROUTE};
 
 use super::settings::{ChainRules, Requirements};
-use crate::pieces::claims::{Bucket, DEFAULT_DETAIL, Destination, requests};
+use crate::pieces::match_keys::{Bucket, DEFAULT_DETAIL, Destination, requests};
 use crate::pieces::paths::Stop;
 use crate::pieces::{NEW, OLD, Piece, Pieces};
 use crate::references::schema::CHAIN_MATCHER;
@@ -23,7 +23,7 @@ const NO_MATCHERS: &[u8] = b"";
 /// The connections of one listener, before and after a change.
 pub(super) struct Connections {
     /// The sets of connections that can select the same chains.
-    all: Vec<Selection>,
+    all: Vec<CandidateChains>,
     /// The positions in `all` with other chains than before, or with a changed one.
     changed: Vec<usize>,
     /// The destinations that only the old version has. Their connections go to the chains of another one.
@@ -33,7 +33,7 @@ pub(super) struct Connections {
 }
 
 /// The chains among which Envoy chooses for one destination and one server name.
-struct Selection {
+struct CandidateChains {
     destination: Destination,
     old: Bucket,
     new: Bucket,
@@ -80,8 +80,8 @@ impl Connections {
         chains: &BTreeSet<Piece>,
     ) -> Option<Requirements> {
         if !self.removed.is_empty() {
-            let mut claims = chains.iter().flat_map(|chain| change.claims_of(NEW, chain));
-            if claims.any(|claim| self.may_follow_removed(&claim.destination)) {
+            let mut match_keys = chains.iter().flat_map(|chain| change.match_keys_of(NEW, chain));
+            if match_keys.any(|match_key| self.may_follow_removed(&match_key.destination)) {
                 return None;
             }
         }
@@ -106,7 +106,7 @@ impl Connections {
         }
         for chain in self.chains[NEW].keys() {
             let only = Bucket::from([(NO_MATCHERS.to_vec(), BTreeSet::from([chain.clone()]))]);
-            self.all.push(Selection {
+            self.all.push(CandidateChains {
                 destination: Destination::default(),
                 old: only.clone(),
                 new: only,
@@ -130,7 +130,7 @@ impl Connections {
                 if !is_added {
                     old = sides[OLD].select(destination, &name).bucket;
                 }
-                self.all.push(Selection {
+                self.all.push(CandidateChains {
                     destination: destination.clone(),
                     old,
                     new: sides[NEW].select(destination, &name).bucket,
@@ -150,11 +150,11 @@ impl Connections {
     fn compare_way(
         &self,
         change: &Pieces<'_>,
-        selection: &Selection,
+        selection: &CandidateChains,
         detail: &[u8],
         chain: &Chain,
     ) -> Option<Requirements> {
-        let Selection { old, new, .. } = selection;
+        let CandidateChains { old, new, .. } = selection;
         // A further alternative only takes connections away from the others, except from the default chain.
         let keeps_alternatives = old.keys().all(|detail| new.contains_key(detail));
         let gains_none = keeps_alternatives && (detail != DEFAULT_DETAIL || old.len() == new.len());
@@ -186,7 +186,7 @@ impl Connections {
     fn under_another_name(
         &self,
         change: &Pieces<'_>,
-        selection: &Selection,
+        selection: &CandidateChains,
         detail: &[u8],
         chain: &Chain,
     ) -> Option<Requirements> {

@@ -10,7 +10,7 @@ use portolan_core::well_known::VIRTUAL_HOST;
 use super::order::{self, Front};
 use super::route::Route;
 use super::{Exposure, Search};
-use crate::pieces::claims::requests;
+use crate::pieces::match_keys::requests;
 use crate::pieces::paths::Stop;
 use crate::pieces::{NEW, OLD, Piece};
 use crate::references::schema::routing::{
@@ -90,7 +90,7 @@ impl Search<'_, '_> {
         }
         // A host that gives up a domain has changed its own settings, so all of its backends are exposed already.
         rivals_by_host
-            .retain(|host, _| self.change.claims_of(OLD, host) == self.change.claims_of(NEW, host));
+            .retain(|host, _| self.change.match_keys_of(OLD, host) == self.change.match_keys_of(NEW, host));
         Some(rivals_by_host)
     }
 

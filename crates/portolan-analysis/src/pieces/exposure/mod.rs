@@ -69,7 +69,7 @@ impl Pieces<'_> {
     /// using all clusters of its virtual host.
     #[must_use]
     pub fn exposed_backends(&self) -> BTreeMap<Piece, Exposure> {
-        let mut search = Search {
+        let mut search = ExposureSearch {
             change: self,
             visited: Default::default(),
             backends: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl Pieces<'_> {
             for piece in self.changed_beyond_tuning(&resource) {
                 search.compare_piece(&piece);
                 if let Some(container) = self.container(&piece)
-                    && self.claims_of(OLD, &piece) != self.claims_of(NEW, &piece)
+                    && self.match_keys_of(OLD, &piece) != self.match_keys_of(NEW, &piece)
                 {
                     containers.entry(container).or_insert(piece);
                 }
@@ -101,14 +101,14 @@ impl Pieces<'_> {
     }
 }
 
-struct Search<'c, 'a> {
+struct ExposureSearch<'c, 'a> {
     change: &'c Pieces<'a>,
     /// For each version, the resources whose backends are all in `backends`.
     visited: [BTreeSet<Piece>; 2],
     backends: BTreeMap<Piece, Exposure>,
 }
 
-impl Search<'_, '_> {
+impl ExposureSearch<'_, '_> {
     fn compare_cluster(&mut self, cluster: &Piece) {
         let cause = Exposure::of(cluster);
         self.backends.insert(cluster.clone(), cause.clone());

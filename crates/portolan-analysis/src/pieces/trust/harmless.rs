@@ -133,12 +133,12 @@ fn route_configurations(held: &[u8], newest: &[u8]) -> Option<()> {
 
 fn hosts(held: &[u8], newest: &[u8]) -> Option<()> {
     let [held_routes, newest_routes] = values_of([held, newest], &[ROUTES], &RESPONSE_HEADERS)?;
-    let held_routes = held_routes.into_iter().map(Route::of);
+    let held_routes = held_routes.into_iter().map(StrippedRoute::of);
     let held_routes: Vec<_> = held_routes.collect::<Option<_>>()?;
     let mut unpaired = held_routes.into_iter().peekable();
     let mut is_behind_an_added_route = false;
     for encoded in newest_routes {
-        let route = Route::of(encoded)?;
+        let route = StrippedRoute::of(encoded)?;
         if unpaired.next_if_eq(&route).is_none() {
             is_behind_an_added_route = true;
             if route.backends.is_empty() {
@@ -155,7 +155,7 @@ fn hosts(held: &[u8], newest: &[u8]) -> Option<()> {
 
 /// A route without its harmless fields.
 #[derive(PartialEq)]
-struct Route {
+struct StrippedRoute {
     /// The fields other than the `RouteAction`.
     rest: Vec<u8>,
     action: Vec<u8>,
@@ -165,7 +165,7 @@ struct Route {
     backends: BTreeSet<Vec<u8>>,
 }
 
-impl Route {
+impl StrippedRoute {
     fn of(encoded: &[u8]) -> Option<Self> {
         let [cluster, weighted_clusters] = NAMED_CLUSTERS;
         let action = merged(encoded, ROUTE_ACTION_FIELD);

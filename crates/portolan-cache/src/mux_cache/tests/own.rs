@@ -44,10 +44,10 @@ impl Own {
         state.last
     }
 
-    pub(super) fn redecorate(&self, snapshot: Snapshot) {
+    pub(super) fn relabel(&self, snapshot: Snapshot) {
         let mut state = lock(&self.0);
         let held = state.publication.take();
-        state.publication = held.map(|held| held.redecorated(snapshot));
+        state.publication = held.map(|held| held.relabelled(snapshot));
     }
 
     pub(super) fn clear(&self) {

@@ -189,7 +189,7 @@ fn a_label_is_displayed_if_all_parts_have_it() {
     assert_eq!(first.snapshot().version_info(&ENDPOINT), "v1");
     let mut again = labelled("b", "v1").edit();
     again.set_label(ENDPOINT, "v2");
-    b.redecorate(again.build());
+    b.relabel(again.build());
     let second = load(&*view);
     assert!(second.snapshot().label(&ENDPOINT).is_none());
     assert_eq!(second.snapshot().version_info(&CLUSTER), "v1");

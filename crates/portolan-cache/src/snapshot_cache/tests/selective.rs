@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use portolan_core::well_known::{ENDPOINT, ROUTE};
 use portolan_core::{
-    DeliverySink, Generation, Publication, Standing, SubscriptionChange, TurnEnd, TypeUrl,
+    DeliverySink, Generation, Publication, IdleProgress, SubscriptionChange, TurnEnd, TypeUrl,
 };
 use proptest::prelude::*;
 
@@ -14,7 +14,7 @@ use super::*;
 /// A stream whose client ACKs everything at once.
 struct Subscriber {
     stream: Stream,
-    standing: Arc<dyn Standing>,
+    idle_progress: Arc<dyn IdleProgress>,
     names: BTreeSet<Name>,
     loaded: Option<Publication>,
     wakes_at_load: usize,
@@ -24,7 +24,7 @@ impl Subscriber {
     fn open(reader: &Reader, names: impl IntoIterator<Item = usize>) -> Self {
         let mut stream = Stream::open(reader, "g");
         let mut subscriber = Self {
-            standing: stream.view.wake_selectively().unwrap(),
+            idle_progress: stream.view.wake_selectively().unwrap(),
             stream,
             names: BTreeSet::new(),
             loaded: None,
@@ -62,7 +62,7 @@ impl Subscriber {
     }
 
     fn settled(&self) -> Option<Generation> {
-        Some(self.standing.settled()?.1.generation())
+        Some(self.idle_progress.settled()?.1.generation())
     }
 
     fn sees_the_same(&self, a: &Snapshot, b: &Snapshot) -> bool {
@@ -264,7 +264,7 @@ proptest! {
             published.insert(current.generation(), current.snapshot().clone());
             for it in &all {
                 let loaded = it.loaded.as_ref();
-                if let Some((since, through)) = it.standing.settled()
+                if let Some((since, through)) = it.idle_progress.settled()
                     && loaded.is_some_and(|loaded| loaded.generation() == since)
                 {
                     for snapshot in published.range(since..=through.generation()).map(|(_, it)| it) {

@@ -39,7 +39,7 @@ const MAX_TYPE_NAME: usize = 200;
 /// The filters of each resource, which all groups share.
 pub(crate) type FilterCache = Cache<Vec<DiscoveredFilter>>;
 
-type ResourceKey = (TypeUrl, Name);
+type DiscoveredKey = (TypeUrl, Name);
 
 /// The discovered filters in the successive snapshots of a group.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ pub(crate) struct DiscoveredFilters {
     /// Whether a snapshot has had an extension configuration. Most groups never have one, and read no resource for this check.
     is_active: bool,
     /// Only the resources with a filter.
-    by_resource: BTreeMap<ResourceKey, Arc<Vec<DiscoveredFilter>>>,
+    by_resource: BTreeMap<DiscoveredKey, Arc<Vec<DiscoveredFilter>>>,
 }
 
 impl DiscoveredFilters {
@@ -66,7 +66,7 @@ impl DiscoveredFilters {
         let Some(policy) = policy(checks) else {
             return;
         };
-        let mut judge = Judge {
+        let mut judge = FilterComparison {
             next,
             checks,
             policy,
@@ -103,7 +103,7 @@ impl DiscoveredFilters {
         }
     }
 
-    fn add(&mut self, resource: &Resource, judge: &mut Judge<'_>) {
+    fn add(&mut self, resource: &Resource, judge: &mut FilterComparison<'_>) {
         // gRPC requests no extension configurations.
         if is_grpc_listener(resource) {
             return;
@@ -123,16 +123,16 @@ impl DiscoveredFilters {
 }
 
 /// Compares filters with their configurations in one snapshot.
-struct Judge<'a> {
+struct FilterComparison<'a> {
     next: &'a Snapshot,
     checks: &'a Checks,
     policy: Policy,
     store: &'a mut Store,
 }
 
-impl Judge<'_> {
+impl FilterComparison<'_> {
     /// Adds or removes the finding about the `nth` discovered filter of a resource.
-    fn filter(&mut self, (type_url, name): &ResourceKey, nth: usize, filter: &DiscoveredFilter) {
+    fn filter(&mut self, (type_url, name): &DiscoveredKey, nth: usize, filter: &DiscoveredFilter) {
         let key = FindingKey {
             type_url: type_url.clone(),
             name: name.clone(),

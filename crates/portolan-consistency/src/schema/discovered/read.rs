@@ -8,25 +8,25 @@ use crate::schema::location::Location;
 use crate::schema::messages::message_named;
 use crate::schema::nested::for_each_nested;
 use crate::schema::plan::Message;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 use crate::schema::walk::MAX_DEPTH;
 
 pub(super) const EXTENSION_SOURCE: &str = "envoy.config.core.v3.ExtensionConfigSource";
-const CONFIG_SOURCE: Field = Field("config_source", 1);
-pub(super) const TYPE_URLS: Field = Field("type_urls", 4);
+const CONFIG_SOURCE: NamedField = NamedField("config_source", 1);
+pub(super) const TYPE_URLS: NamedField = NamedField("type_urls", 4);
 /// The specifiers of a `ConfigSource` that name the server of the resource itself.
-const SAME_SERVER: [Field; 2] = [Field("ads", 3), Field("self", 5)];
+const SAME_SERVER: [NamedField; 2] = [NamedField("ads", 3), NamedField("self", 5)];
 
 /// Each message with an `ExtensionConfigSource` has the name of the extension configuration in this field.
-const FILTER_NAME: Field = Field("name", 1);
-const TYPED_CONFIG: Field = Field("typed_config", 2);
+const FILTER_NAME: NamedField = NamedField("name", 1);
+const TYPED_CONFIG: NamedField = NamedField("typed_config", 2);
 
 const TYPED_STRUCTS: [&str; 2] = ["xds.type.v3.TypedStruct", "udpa.type.v1.TypedStruct"];
-const INNER_TYPE: Field = Field("type_url", 1);
+const INNER_TYPE: NamedField = NamedField("type_url", 1);
 
 const METADATA: &str = "envoy.config.core.v3.Metadata";
 const OVERRIDE: &str = "envoy.config.route.v3.FilterConfig";
-const OVERRIDE_DISABLED: Field = Field("disabled", 3);
+const OVERRIDE_DISABLED: NamedField = NamedField("disabled", 3);
 
 /// A filter that requests its configuration from this server.
 #[derive(Debug)]

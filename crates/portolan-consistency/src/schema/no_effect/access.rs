@@ -7,7 +7,7 @@ use super::fields::{
     principal, rbac_filter, rbac_override, rbac_policy, rbac_rules, route, route_match,
     socket_address, udp_options,
 };
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The packages of the HTTP filters that refuse clients.
 pub(super) const ACCESS_FILTERS: [&str; 6] = [
@@ -94,7 +94,7 @@ pub(super) fn filter_restricts((message, config): (&str, Body<'_>)) -> bool {
     }
 }
 
-fn rbac_restricts(filter: Body<'_>, rules: Field, matcher: Field) -> bool {
+fn rbac_restricts(filter: Body<'_>, rules: NamedField, matcher: NamedField) -> bool {
     // Envoy ignores the rules beside a matcher.
     if filter.has(matcher) {
         return true;

@@ -57,14 +57,14 @@ pub(super) fn reads_proxy_protocol(config: Body<'_>) -> bool {
 
 /// A range in a rule that admits or refuses clients.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Range {
-    form: Form,
+pub(super) struct RuleRange {
+    form: RangeForm,
     /// Whether it is in a filter of the listener itself, and not in an override or in ECDS.
     is_inline: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Form {
+enum RangeForm {
     /// A `remote_range` that compares both addresses.
     Pair {
         /// Whether a client is refused if only one of its addresses is in the range.
@@ -76,7 +76,7 @@ enum Form {
     Forwarded,
 }
 
-impl Range {
+impl RuleRange {
     /// `None` if the principal is no range, or has no effect.
     pub(super) fn of(rule: Body<'_>, effect: Effect, is_inline: bool) -> Option<Self> {
         let refuses = match effect {
@@ -84,7 +84,7 @@ impl Range {
             effect => effect == Effect::Refuses,
         };
         if rule.has(principal::DIRECT_IP) {
-            let form = Form::Direct;
+            let form = RangeForm::Direct;
             return is_inline.then_some(Self { form, is_inline });
         }
         let is_either = rule.has(principal::ANY);
@@ -99,9 +99,9 @@ impl Range {
         let first_has = |field| first.message(field).map(Body::as_bytes) == Some(range);
         let form = if first_has(principal::DIRECT_IP) {
             let fails_closed = is_either == refuses;
-            Form::Pair { fails_closed }
+            RangeForm::Pair { fails_closed }
         } else if first_has(principal::REMOTE_IP) && !is_either {
-            Form::Forwarded
+            RangeForm::Forwarded
         } else {
             return None;
         };
@@ -123,7 +123,7 @@ impl Range {
     }
 
     fn behind_load_balancer(self) -> Option<(&'static str, &'static str)> {
-        matches!(self.form, Form::Pair { .. }).then_some((
+        matches!(self.form, RangeForm::Pair { .. }).then_some((
             "this remote_range also tests the load balancer's address, because its listener has the PROXY protocol or trusted hops",
             "call build::forwarded_range instead, which is remote_ip",
         ))
@@ -134,12 +134,12 @@ impl Range {
         is_explicit: bool,
     ) -> Option<(&'static str, &'static str)> {
         match self.form {
-            Form::Direct | Form::Forwarded if is_explicit => None,
-            Form::Direct => Some((
+            RangeForm::Direct | RangeForm::Forwarded if is_explicit => None,
+            RangeForm::Direct => Some((
                 "matches the load balancer instead of the client, because the listener reads the PROXY protocol",
                 "call with_trusted_hops(0) on the manager, which sets use_remote_address; remote_range and remote_ip then match the client, and direct_remote_ip the load balancer",
             )),
-            Form::Pair { .. } | Form::Forwarded => Some((
+            RangeForm::Pair { .. } | RangeForm::Forwarded => Some((
                 "this range reads x-forwarded-for, which a client can forge, instead of the address from the PROXY protocol",
                 "call with_trusted_hops(0) on the manager, and use build::forwarded_range outside of the listener",
             )),
@@ -148,17 +148,17 @@ impl Range {
 
     fn with_header(self, is_explicit: bool) -> Option<(&'static str, &'static str)> {
         match self.form {
-            Form::Pair {
+            RangeForm::Pair {
                 fails_closed: false,
             } => Some((
                 "a client evades this remote_range with a forged x-forwarded-for, because a manager that applies it has no trusted hops",
                 "call with_trusted_hops(0) on the manager; behind HTTP load balancers, pass their number, and use build::forwarded_range",
             )),
-            Form::Pair { .. } if is_explicit && self.is_inline => Some((
+            RangeForm::Pair { .. } if is_explicit && self.is_inline => Some((
                 "use_remote_address: false does not say whether a load balancer writes x-forwarded-for, so this remote_range needs both addresses",
                 "call with_trusted_hops with the number of load balancers, or remove use_remote_address; to trust the header, call build::forwarded_range",
             )),
-            Form::Forwarded if !is_explicit => Some((
+            RangeForm::Forwarded if !is_explicit => Some((
                 "a client can forge the address of this forwarded_range, because a manager that applies it has no trusted hops",
                 "call with_trusted_hops on the manager, or use build::remote_range",
             )),

@@ -9,7 +9,7 @@ use super::fields::{
     validation,
 };
 use super::{access, health_checks, superseded};
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The words of `RetryStateImpl::parseRetryOn` and `parseRetryGrpcOn` in Envoy, which both read `retry_on`.
 const RETRY_CONDITIONS: [&str; 16] = [
@@ -219,7 +219,7 @@ fn inspector_before_proxy_header(config: Body<'_>) -> Option<(String, Fault)> {
     Some((format!("listener_filters[{proxy_at}]"), fault))
 }
 
-fn unknown_retry_conditions(policy: Body<'_>, field: Field) -> Vec<(String, Fault)> {
+fn unknown_retry_conditions(policy: Body<'_>, field: NamedField) -> Vec<(String, Fault)> {
     let words = policy.text(field).split(',').map(str::trim_ascii);
     let unknown = words.filter(|word| !word.is_empty() && !RETRY_CONDITIONS.contains(word));
     let mut faults = Vec::new();

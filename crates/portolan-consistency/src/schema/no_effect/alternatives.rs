@@ -5,7 +5,7 @@
 
 use super::fields::{path_test, permission, permissions, principal, rbac_policy, text_test};
 use crate::schema::location::Location;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// Each unmet condition is compared with at most this many alternatives.
 const MAX_COMPARED: usize = 256;
@@ -21,7 +21,7 @@ impl<'a> Alternatives<'a> {
     }
 
     /// Whether an alternative matches the requests for which `rule` was meant. `path` is the field of its path test.
-    pub(super) fn cover(self, rule: Body<'_>, path: Field, location: &Location<'_>) -> bool {
+    pub(super) fn cover(self, rule: Body<'_>, path: NamedField, location: &Location<'_>) -> bool {
         let Some(meant) = PathTest::of(rule, path).map(PathTest::into_requested) else {
             return false;
         };
@@ -46,7 +46,7 @@ struct PathTest {
 }
 
 impl PathTest {
-    fn of(rule: Body<'_>, path: Field) -> Option<Self> {
+    fn of(rule: Body<'_>, path: NamedField) -> Option<Self> {
         let matcher = rule.message(path)?.message(path_test::TEXT)?;
         let is_prefix = matcher.has(text_test::PREFIX);
         let field = if is_prefix {

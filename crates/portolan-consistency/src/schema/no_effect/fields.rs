@@ -4,11 +4,11 @@
 macro_rules! messages {
     ($($module:ident $message:literal { $($constant:ident $field:literal $number:literal),* })*) => {
         $(pub(super) mod $module {
-            use crate::schema::structure::Field;
+            use crate::schema::structure::NamedField;
 
             #[allow(dead_code, reason = "the rules reach some messages only through a field")]
             pub(in crate::schema) const TYPE: &str = $message;
-            $(pub(in crate::schema) const $constant: Field = Field($field, $number);)*
+            $(pub(in crate::schema) const $constant: NamedField = NamedField($field, $number);)*
         })*
 
         #[cfg(test)]

@@ -7,7 +7,7 @@ use super::fields::{
     client_tls, cluster, common_tls, entry, explicit, health_check, health_tls, http_check,
     protocol, transport_socket,
 };
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The defaults of `codec_client_type` and `protocol_selection`.
 const HTTP1: u64 = 0;
@@ -26,7 +26,7 @@ pub(super) fn faults(config: Body<'_>) -> Vec<(String, Fault)> {
         let Some(http) = check.message(health_check::HTTP) else {
             continue;
         };
-        let path = |field: Field| format!("health_checks[{at}].http_health_check.{}", field.0);
+        let path = |field: NamedField| format!("health_checks[{at}].http_health_check.{}", field.0);
         if http.text(http_check::HOST).is_empty()
             && !is_valid_host_header(config.text(cluster::NAME))
         {

@@ -4,7 +4,7 @@ use super::fault::Fault;
 use super::fields::{header_test, path_test, range, regex, route_match, text_test};
 use super::value_tests::{Test, Wanted};
 use crate::schema::re2::{self, Charset};
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 const METHODS: [&str; 9] = [
     "CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE",
@@ -62,7 +62,7 @@ pub(super) fn unmet(conditions: Body<'_>) -> Option<Unmet> {
 }
 
 /// The same for a `Permission` or a `Principal` of RBAC, whose tests have these two fields.
-pub(super) fn unmet_in_rbac(rule: Body<'_>, path: Field, header: Field) -> Option<Unmet> {
+pub(super) fn unmet_in_rbac(rule: Body<'_>, path: NamedField, header: NamedField) -> Option<Unmet> {
     if let Some(test) = rule.message(header) {
         return Some(unmet_header(test)?.inside(header.0));
     }
@@ -136,11 +136,11 @@ enum PathFlaw {
 
 /// The fields of a message that test a path.
 struct PathFields {
-    regex: Field,
-    prefix: Field,
-    other_literals: &'static [Field],
+    regex: NamedField,
+    prefix: NamedField,
+    other_literals: &'static [NamedField],
     /// The literals that need not start at the start of the path.
-    inner_literals: &'static [Field],
+    inner_literals: &'static [NamedField],
 }
 
 const OF_ROUTE_MATCH: PathFields = PathFields {
@@ -158,7 +158,7 @@ const OF_STRING_MATCHER: PathFields = PathFields {
 };
 
 fn unmet_path(conditions: Body<'_>, fields: &PathFields) -> Option<Unmet> {
-    let has_query = |field: &&Field| conditions.text(**field).contains(['?', '#']);
+    let has_query = |field: &&NamedField| conditions.text(**field).contains(['?', '#']);
     let (field, text, flaw) = if let Some(matcher) = conditions.message(fields.regex) {
         let pattern = matcher.text(regex::PATTERN);
         (fields.regex, pattern, flaw_of_regex(pattern)?)
@@ -297,7 +297,7 @@ fn unmet_header(config: Body<'_>) -> Option<Unmet> {
 /// The finding quotes no value, because a tested value can be a credential.
 fn contradiction<'a>(
     conditions: Body<'a>,
-    list: Field,
+    list: NamedField,
     read: fn(Body<'a>) -> Test<'a>,
 ) -> Option<Unmet> {
     // Most matches have at most one condition of a kind, and need no list.

@@ -11,7 +11,7 @@ use super::fault::{Fault, MAX_NAME};
 use super::fields::{entry, host, route, wrapper};
 use super::filters::{Filter, Filters};
 use super::reselection::{Switch, has_all_paths, has_only_path, needs_reselection};
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The setting of a route or host for one filter.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ enum Guard {
 }
 
 impl Guard {
-    fn of(body: Body<'_>, map: Field, key: &str) -> Self {
+    fn of(body: Body<'_>, map: NamedField, key: &str) -> Self {
         let own = body.all(map).find(|pair| pair.text(entry::KEY) == key);
         let config = match own.and_then(|pair| pair.any(entry::VALUE)) {
             Some((wrapper::TYPE, options)) if options.number(wrapper::DISABLED) != 0 => {

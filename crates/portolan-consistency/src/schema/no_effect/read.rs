@@ -8,7 +8,7 @@ use portolan_core::internal::text::cut_chars;
 use portolan_resources::reflect::convert_typed_structs;
 
 use super::access::{self, Effect};
-use super::address_ranges::{Range, RemoteAddress, reads_proxy_protocol};
+use super::address_ranges::{RuleRange, RemoteAddress, reads_proxy_protocol};
 use super::alternatives::Alternatives;
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
@@ -34,7 +34,7 @@ use crate::schema::location::Location;
 use crate::schema::messages::message_named;
 use crate::schema::nested::for_each_nested;
 use crate::schema::plan::Message;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 use crate::schema::walk::MAX_DEPTH;
 
 /// The messages whose `TypedExtensionConfig`s are HTTP filters.
@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
 
     fn address_range(&mut self, rule: Body<'_>, location: &Location<'_>) {
         let is_inline = self.manager.is_some() && !location.is_inside(rbac_override::TYPE);
-        let Some(range) = Range::of(rule, self.effect, is_inline) else {
+        let Some(range) = RuleRange::of(rule, self.effect, is_inline) else {
             return;
         };
         self.is_in_range = true;
@@ -397,7 +397,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn rbac_test(&mut self, rule: Body<'_>, path: Field, header: Field, location: &Location<'_>) {
+    fn rbac_test(&mut self, rule: Body<'_>, path: NamedField, header: NamedField, location: &Location<'_>) {
         if [permission::NOT.0, principal::NOT.0].contains(&location.field.1) {
             self.effect = self.effect.negated();
         }
@@ -439,7 +439,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn overrides(&mut self, message: &str, body: Body<'a>, map: Field, location: &Location<'_>) {
+    fn overrides(&mut self, message: &str, body: Body<'a>, map: NamedField, location: &Location<'_>) {
         if !body.has(map) {
             return;
         }
@@ -514,7 +514,7 @@ impl<'a> Reader<'a> {
     fn add_if_set(
         &mut self,
         body: Body<'_>,
-        field: Field,
+        field: NamedField,
         location: &Location<'_>,
         condition: Condition,
     ) {

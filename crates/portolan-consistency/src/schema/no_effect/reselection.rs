@@ -15,7 +15,7 @@ use super::fields::{
     mcp_bridge, mcp_filter, metadata_test, password_filter, processor, route, route_match,
     state_filter, text_test, text_tests, transcoder, transform, value_test, wrapper,
 };
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The packages of the filters that never clear the route cache. The filters inside a wrapper count by themselves.
 const KEEP_THE_ROUTE: &[&str] = &[
@@ -119,7 +119,7 @@ pub(super) fn identity_headers((message, config): (&str, Body<'_>)) -> Vec<Strin
 }
 
 /// The key of the override in `map` that makes an API key filter set this header.
-pub(super) fn forwarding_override<'a>(body: Body<'a>, map: Field, header: &str) -> Option<&'a str> {
+pub(super) fn forwarding_override<'a>(body: Body<'a>, map: NamedField, header: &str) -> Option<&'a str> {
     body.all(map).find_map(|pair| {
         let (message, config) = match pair.any(entry::VALUE)? {
             (wrapper::TYPE, options) => options.any(wrapper::CONFIG)?,

@@ -9,7 +9,7 @@ use super::fields::{
 };
 use super::matches::{is_token, without_value};
 use crate::schema::location::Location;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The default of `RouteAction.timeout`, in nanoseconds.
 const DEFAULT_TIMEOUT: i128 = 15_000_000_000;
@@ -92,7 +92,7 @@ fn cors_without_upstream(rule: Body<'_>) -> Option<(String, Fault)> {
 }
 
 /// A browser sends `scheme://host`, with a port if that is not the default, or `null`. A matcher that accepts `*` allows all origins.
-fn impossible_origins(policy: Body<'_>, list: Field) -> Vec<(String, Fault)> {
+fn impossible_origins(policy: Body<'_>, list: NamedField) -> Vec<(String, Fault)> {
     let literals = [
         text_test::EXACT,
         text_test::PREFIX,

@@ -6,7 +6,7 @@ use super::fields::{
     client_tls, cluster, combined, common_tls, entry, explicit, peer_name, protocol, text_test,
     validation,
 };
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// `SubjectAltNameMatcher.SanType.DNS`.
 const DNS: u64 = 2;
@@ -97,7 +97,7 @@ pub(super) fn protocol_options(config: Body<'_>) -> Vec<(String, Fault)> {
 }
 
 /// Control planes that serve several Envoy versions write the same options in both places, which loses nothing.
-fn loses_setting(config: Body<'_>, field: Field, successor: Option<Body<'_>>) -> bool {
+fn loses_setting(config: Body<'_>, field: NamedField, successor: Option<Body<'_>>) -> bool {
     let Some(older) = config.message(field).map(Body::as_bytes) else {
         return false;
     };

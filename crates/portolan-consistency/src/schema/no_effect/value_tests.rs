@@ -1,10 +1,10 @@
 //! Reads the tests of headers and query parameters in a `RouteMatch`, and finds the pairs that exclude each other.
 
 use super::fields::{header_test, parameter_test, text_test};
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The members of a `HeaderMatcher`'s oneof, except `present_match`.
-pub(super) const VALUE_TESTS: [Field; 7] = [
+pub(super) const VALUE_TESTS: [NamedField; 7] = [
     header_test::TEXT,
     header_test::EXACT,
     header_test::PREFIX,
@@ -132,7 +132,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// `fields` are those for the whole value, its start, its end, and any part.
-    fn of_literal(message: Body<'a>, fields: [Field; 4], ignores_case: bool) -> Self {
+    fn of_literal(message: Body<'a>, fields: [NamedField; 4], ignores_case: bool) -> Self {
         let anchors = [Anchor::Whole, Anchor::Start, Anchor::End, Anchor::Anywhere];
         let mut pairs = fields.into_iter().zip(anchors);
         let Some((field, anchor)) = pairs.find(|(field, _)| message.has(*field)) else {
@@ -167,6 +167,6 @@ impl Literal<'_> {
     }
 }
 
-fn is_explicit_false(message: Body<'_>, member_of_oneof: Field) -> bool {
+fn is_explicit_false(message: Body<'_>, member_of_oneof: NamedField) -> bool {
     message.has(member_of_oneof) && message.number(member_of_oneof) == 0
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::clusters::{CLUSTER_TYPE, DISCOVERY_TYPE, ORIGINAL_DST, STRICT_DNS, TYPE_CONFIG};
 use super::reporter::Reporter;
 
@@ -12,34 +12,34 @@ pub(super) const TYPED_SELECTOR: &str =
 pub(super) const HOST_SOURCE: &str =
     "envoy.extensions.load_balancing_policies.override_host.v3.OverrideHost.OverrideHostSource";
 
-const LB_POLICY: Field = Field("lb_policy", 6);
-const SUBSETS: Field = Field("lb_subset_config", 22);
-const RING_CONFIG: Field = Field("ring_hash_lb_config", 23);
-const COMMON: Field = Field("common_lb_config", 27);
-const TYPED_POLICY: Field = Field("load_balancing_policy", 41);
-const MAGLEV_CONFIG: Field = Field("maglev_lb_config", 52);
-const ZONE_AWARE: Field = Field("zone_aware_lb_config", 2);
-const LOCALITY_WEIGHTS: Field = Field("locality_weighted_lb_config", 3);
-const HASHING: Field = Field("consistent_hashing_lb_config", 7);
-const HASHES_HOST_NAME: Field = Field("use_hostname_for_hashing", 1);
-const SELECTORS: Field = Field("subset_selectors", 3);
-const USES_LOCALITY_WEIGHTS: Field = Field("locality_weight_aware", 4);
-const KEYS: Field = Field("keys", 1);
-const FALLBACK: Field = Field("fallback_policy", 2);
-const FALLBACK_KEYS: Field = Field("fallback_keys_subset", 3);
-const POLICIES: Field = Field("policies", 1);
-const EXTENSION: Field = Field("typed_extension_config", 4);
-const EXTENSION_CONFIG: Field = Field("typed_config", 2);
-const RING_SIZES: [Field; 2] = [Field("minimum_ring_size", 1), Field("maximum_ring_size", 4)];
-const TYPED_RING_SIZES: [Field; 2] = [Field("minimum_ring_size", 2), Field("maximum_ring_size", 3)];
-const TABLE_SIZE: Field = Field("table_size", 1);
-const SUBSET_POLICY: Field = Field("subset_lb_policy", 9);
-const PICKING_POLICY: Field = Field("endpoint_picking_policy", 1);
-const SOURCE_HEADER: Field = Field("header", 1);
-const SOURCE_METADATA: Field = Field("metadata", 2);
+const LB_POLICY: NamedField = NamedField("lb_policy", 6);
+const SUBSETS: NamedField = NamedField("lb_subset_config", 22);
+const RING_CONFIG: NamedField = NamedField("ring_hash_lb_config", 23);
+const COMMON: NamedField = NamedField("common_lb_config", 27);
+const TYPED_POLICY: NamedField = NamedField("load_balancing_policy", 41);
+const MAGLEV_CONFIG: NamedField = NamedField("maglev_lb_config", 52);
+const ZONE_AWARE: NamedField = NamedField("zone_aware_lb_config", 2);
+const LOCALITY_WEIGHTS: NamedField = NamedField("locality_weighted_lb_config", 3);
+const HASHING: NamedField = NamedField("consistent_hashing_lb_config", 7);
+const HASHES_HOST_NAME: NamedField = NamedField("use_hostname_for_hashing", 1);
+const SELECTORS: NamedField = NamedField("subset_selectors", 3);
+const USES_LOCALITY_WEIGHTS: NamedField = NamedField("locality_weight_aware", 4);
+const KEYS: NamedField = NamedField("keys", 1);
+const FALLBACK: NamedField = NamedField("fallback_policy", 2);
+const FALLBACK_KEYS: NamedField = NamedField("fallback_keys_subset", 3);
+const POLICIES: NamedField = NamedField("policies", 1);
+const EXTENSION: NamedField = NamedField("typed_extension_config", 4);
+const EXTENSION_CONFIG: NamedField = NamedField("typed_config", 2);
+const RING_SIZES: [NamedField; 2] = [NamedField("minimum_ring_size", 1), NamedField("maximum_ring_size", 4)];
+const TYPED_RING_SIZES: [NamedField; 2] = [NamedField("minimum_ring_size", 2), NamedField("maximum_ring_size", 3)];
+const TABLE_SIZE: NamedField = NamedField("table_size", 1);
+const SUBSET_POLICY: NamedField = NamedField("subset_lb_policy", 9);
+const PICKING_POLICY: NamedField = NamedField("endpoint_picking_policy", 1);
+const SOURCE_HEADER: NamedField = NamedField("header", 1);
+const SOURCE_METADATA: NamedField = NamedField("metadata", 2);
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] = &[
+pub(super) const FIELDS: &[(&str, &[NamedField])] = &[
     (
         "envoy.config.cluster.v3.Cluster",
         &[
@@ -291,7 +291,7 @@ fn typed_policy(policies: Body<'_>, reporter: &mut Reporter<'_>) {
     }
 }
 
-fn ring_sizes(config: Body<'_>, [min, max]: [Field; 2], path: &str, reporter: &mut Reporter<'_>) {
+fn ring_sizes(config: Body<'_>, [min, max]: [NamedField; 2], path: &str, reporter: &mut Reporter<'_>) {
     let minimum = config.wrapped(min).unwrap_or(DEFAULT_MINIMUM_RING_SIZE);
     let maximum = config.wrapped(max).unwrap_or(DEFAULT_MAXIMUM_RING_SIZE);
     if minimum > maximum {

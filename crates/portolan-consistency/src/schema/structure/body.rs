@@ -2,7 +2,7 @@ use portolan_core::internal::protobuf::{self, Value, Wire};
 
 /// A field that a check reads, with its name and number.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::schema) struct Field(
+pub(in crate::schema) struct NamedField(
     pub(in crate::schema) &'static str,
     pub(in crate::schema) u32,
 );
@@ -37,7 +37,7 @@ impl<'a> Body<'a> {
     }
 
     /// All values of a field.
-    fn values(self, field: Field) -> impl Iterator<Item = Value<'a>> {
+    fn values(self, field: NamedField) -> impl Iterator<Item = Value<'a>> {
         let can_be_present = self.present & bit(field.1) != 0;
         let bytes = if can_be_present { self.bytes } else { &[] };
         let fields = protobuf::fields(bytes).map_while(Result::ok);
@@ -46,12 +46,12 @@ impl<'a> Body<'a> {
             .map(|(_, value)| value)
     }
 
-    pub(in crate::schema) fn has(self, field: Field) -> bool {
+    pub(in crate::schema) fn has(self, field: NamedField) -> bool {
         self.values(field).next().is_some()
     }
 
     /// A boolean, an enum or an unsigned number. 0 if it is not set.
-    pub(in crate::schema) fn number(self, field: Field) -> u64 {
+    pub(in crate::schema) fn number(self, field: NamedField) -> u64 {
         match self.values(field).next() {
             Some(Value::Varint(number)) => number,
             _ => 0,
@@ -59,7 +59,7 @@ impl<'a> Body<'a> {
     }
 
     /// The elements of a repeated field of numbers, packed or not.
-    pub(in crate::schema) fn numbers(self, field: Field) -> impl Iterator<Item = u64> {
+    pub(in crate::schema) fn numbers(self, field: NamedField) -> impl Iterator<Item = u64> {
         self.values(field).flat_map(|value| {
             let (single, packed) = match value {
                 Value::Varint(number) => (Some(number), &[][..]),
@@ -72,7 +72,7 @@ impl<'a> Body<'a> {
     }
 
     /// The elements of a repeated field of messages or strings.
-    pub(in crate::schema) fn all(self, field: Field) -> impl Iterator<Item = Self> {
+    pub(in crate::schema) fn all(self, field: NamedField) -> impl Iterator<Item = Self> {
         self.values(field).filter_map(|value| match value {
             Value::Bytes(bytes) => Some(Self::new(bytes)),
             _ => None,
@@ -80,18 +80,18 @@ impl<'a> Body<'a> {
     }
 
     /// A field that is a message.
-    pub(in crate::schema) fn message(self, field: Field) -> Option<Self> {
+    pub(in crate::schema) fn message(self, field: NamedField) -> Option<Self> {
         self.all(field).next()
     }
 
     /// The value of a wrapper such as `UInt32Value`.
-    pub(in crate::schema) fn wrapped(self, field: Field) -> Option<u64> {
+    pub(in crate::schema) fn wrapped(self, field: NamedField) -> Option<u64> {
         let wrapper = self.message(field)?;
-        Some(wrapper.number(Field("value", 1)))
+        Some(wrapper.number(NamedField("value", 1)))
     }
 
     /// A duration in nanoseconds.
-    pub(in crate::schema) fn duration(self, field: Field) -> Option<i128> {
+    pub(in crate::schema) fn duration(self, field: NamedField) -> Option<i128> {
         let (seconds, nanos) = self.message(field)?.as_duration();
         Some(i128::from(seconds) * 1_000_000_000 + i128::from(nanos))
     }
@@ -114,7 +114,7 @@ impl<'a> Body<'a> {
     }
 
     /// A field that is a string. Empty if it is not set.
-    pub(in crate::schema) fn text(self, field: Field) -> &'a str {
+    pub(in crate::schema) fn text(self, field: NamedField) -> &'a str {
         self.message(field).map_or("", Self::as_text)
     }
 
@@ -124,11 +124,11 @@ impl<'a> Body<'a> {
     }
 
     /// The message in a field that is an `Any`, with its full name.
-    pub(in crate::schema) fn any(self, field: Field) -> Option<(&'a str, Self)> {
+    pub(in crate::schema) fn any(self, field: NamedField) -> Option<(&'a str, Self)> {
         let any = self.message(field)?;
-        let url = any.text(Field("type_url", 1));
+        let url = any.text(NamedField("type_url", 1));
         let (_, name) = url.rsplit_once('/')?;
-        Some((name, any.message(Field("value", 2)).unwrap_or(Self::EMPTY)))
+        Some((name, any.message(NamedField("value", 2)).unwrap_or(Self::EMPTY)))
     }
 }
 

@@ -3,11 +3,11 @@
 //! Envoy's own builds use BoringSSL, and some others OpenSSL. A name that only OpenSSL knows gets a warning, and a name that
 //! neither knows an error.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
-pub(super) const CIPHER_SUITES: Field = Field("cipher_suites", 3);
-pub(super) const ECDH_CURVES: Field = Field("ecdh_curves", 4);
+pub(super) const CIPHER_SUITES: NamedField = NamedField("cipher_suites", 3);
+pub(super) const ECDH_CURVES: NamedField = NamedField("ecdh_curves", 4);
 
 /// The ciphers that configurations use. A name with one typing error in them gets a suggestion.
 const USUAL_CIPHERS: &str = "\
@@ -110,7 +110,7 @@ fn curve(name: &str) -> Known {
     Known::Nowhere { meant }
 }
 
-fn report(known: Known, name: &str, field: Field, at: usize, reporter: &mut Reporter<'_>) {
+fn report(known: Known, name: &str, field: NamedField, at: usize, reporter: &mut Reporter<'_>) {
     let remedy = "use the name that BoringSSL has";
     let path = || format!("{}[{at}]", field.0);
     match known {

@@ -1,4 +1,4 @@
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::endpoints::addresses;
 use super::extension_kinds::{Kind, kind_of};
 use super::formats::ENTRY_KEY;
@@ -6,27 +6,27 @@ use super::reporter::Reporter;
 use super::unused::may_be_unused;
 use super::{balancers, health_checks, routes, upstreams};
 
-pub(super) const DISCOVERY_TYPE: Field = Field("type", 2);
-pub(super) const CLUSTER_TYPE: Field = Field("cluster_type", 38);
-pub(super) const EDS_CLUSTER_CONFIG: Field = Field("eds_cluster_config", 3);
-pub(super) const EDS_CONFIG: Field = Field("eds_config", 1);
-pub(super) const DNS_FAILURE_REFRESH_RATE: Field = Field("dns_failure_refresh_rate", 44);
-pub(super) const LOAD_ASSIGNMENT: Field = Field("load_assignment", 33);
-pub(super) const ENDPOINTS: Field = Field("endpoints", 2);
-pub(super) const LB_ENDPOINTS: Field = Field("lb_endpoints", 2);
-pub(super) const HEALTH_CHECKS: Field = Field("health_checks", 8);
-pub(super) const GRPC_HEALTH_CHECK: Field = Field("grpc_health_check", 11);
-pub(super) const HTTP2_OPTIONS: Field = Field("http2_protocol_options", 14);
-pub(super) const EXTENSION_OPTIONS: Field = Field("typed_extension_protocol_options", 36);
-pub(super) const OPTIONS: Field = Field("value", 2);
-pub(super) const AUTO_CONFIG: Field = Field("auto_config", 5);
-pub(super) const TRANSPORT_SOCKET: Field = Field("transport_socket", 24);
-pub(super) const TYPED_CONFIG: Field = Field("typed_config", 3);
-pub(super) const TYPE_CONFIG: Field = Field("typed_config", 2);
-pub(super) const BASE_EJECTION_TIME: Field = Field("base_ejection_time", 3);
-pub(super) const MAX_EJECTION_TIME: Field = Field("max_ejection_time", 21);
-pub(super) const RANGE_START: Field = Field("start", 1);
-pub(super) const RANGE_END: Field = Field("end", 2);
+pub(super) const DISCOVERY_TYPE: NamedField = NamedField("type", 2);
+pub(super) const CLUSTER_TYPE: NamedField = NamedField("cluster_type", 38);
+pub(super) const EDS_CLUSTER_CONFIG: NamedField = NamedField("eds_cluster_config", 3);
+pub(super) const EDS_CONFIG: NamedField = NamedField("eds_config", 1);
+pub(super) const DNS_FAILURE_REFRESH_RATE: NamedField = NamedField("dns_failure_refresh_rate", 44);
+pub(super) const LOAD_ASSIGNMENT: NamedField = NamedField("load_assignment", 33);
+pub(super) const ENDPOINTS: NamedField = NamedField("endpoints", 2);
+pub(super) const LB_ENDPOINTS: NamedField = NamedField("lb_endpoints", 2);
+pub(super) const HEALTH_CHECKS: NamedField = NamedField("health_checks", 8);
+pub(super) const GRPC_HEALTH_CHECK: NamedField = NamedField("grpc_health_check", 11);
+pub(super) const HTTP2_OPTIONS: NamedField = NamedField("http2_protocol_options", 14);
+pub(super) const EXTENSION_OPTIONS: NamedField = NamedField("typed_extension_protocol_options", 36);
+pub(super) const OPTIONS: NamedField = NamedField("value", 2);
+pub(super) const AUTO_CONFIG: NamedField = NamedField("auto_config", 5);
+pub(super) const TRANSPORT_SOCKET: NamedField = NamedField("transport_socket", 24);
+pub(super) const TYPED_CONFIG: NamedField = NamedField("typed_config", 3);
+pub(super) const TYPE_CONFIG: NamedField = NamedField("typed_config", 2);
+pub(super) const BASE_EJECTION_TIME: NamedField = NamedField("base_ejection_time", 3);
+pub(super) const MAX_EJECTION_TIME: NamedField = NamedField("max_ejection_time", 21);
+pub(super) const RANGE_START: NamedField = NamedField("start", 1);
+pub(super) const RANGE_END: NamedField = NamedField("end", 2);
 
 /// `Cluster.DiscoveryType`.
 const STATIC: u64 = 0;
@@ -44,7 +44,7 @@ pub(super) const RAW_BUFFER: &str = "envoy.extensions.transport_sockets.raw_buff
 
 pub(super) const PROXY_PROTOCOL: &str =
     "envoy.extensions.transport_sockets.proxy_protocol.v3.ProxyProtocolUpstreamTransport";
-pub(super) const INNER_SOCKET: Field = Field("transport_socket", 2);
+pub(super) const INNER_SOCKET: NamedField = NamedField("transport_socket", 2);
 
 /// The default time of an ejection in nanoseconds.
 const DEFAULT_EJECTION_TIME: i128 = 30_000_000_000;

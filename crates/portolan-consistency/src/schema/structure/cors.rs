@@ -1,14 +1,14 @@
 //! The texts of a CORS policy, which Envoy copies into response headers unchecked.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
 /// The policy of the filter and the older one of a route have the same numbers for these fields.
-pub(super) const HEADER_VALUES: [Field; 4] = [
-    Field("allow_methods", 2),
-    Field("allow_headers", 3),
-    Field("expose_headers", 4),
-    Field("max_age", 5),
+pub(super) const HEADER_VALUES: [NamedField; 4] = [
+    NamedField("allow_methods", 2),
+    NamedField("allow_headers", 3),
+    NamedField("expose_headers", 4),
+    NamedField("max_age", 5),
 ];
 
 pub(super) fn policy(policy: Body<'_>, reporter: &mut Reporter<'_>) {

@@ -1,16 +1,16 @@
 use std::collections::BTreeSet;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::listeners::{IP, SOCKET_ADDRESS, ip};
 use super::reporter::Reporter;
 
-pub(super) const ENDPOINTS: Field = Field("endpoints", 2);
-pub(super) const PRIORITY: Field = Field("priority", 5);
-pub(super) const LB_ENDPOINTS: Field = Field("lb_endpoints", 2);
-pub(super) const ENDPOINT: Field = Field("endpoint", 1);
-pub(super) const ENDPOINT_NAME: Field = Field("endpoint_name", 5);
-pub(super) const ADDRESS: Field = Field("address", 1);
-pub(super) const PORT_VALUE: Field = Field("port_value", 3);
+pub(super) const ENDPOINTS: NamedField = NamedField("endpoints", 2);
+pub(super) const PRIORITY: NamedField = NamedField("priority", 5);
+pub(super) const LB_ENDPOINTS: NamedField = NamedField("lb_endpoints", 2);
+pub(super) const ENDPOINT: NamedField = NamedField("endpoint", 1);
+pub(super) const ENDPOINT_NAME: NamedField = NamedField("endpoint_name", 5);
+pub(super) const ADDRESS: NamedField = NamedField("address", 1);
+pub(super) const PORT_VALUE: NamedField = NamedField("port_value", 3);
 
 /// Endpoints that are discovered. Those in a cluster are checked with it.
 pub(super) fn assignment(assignment: Body<'_>, reporter: &mut Reporter<'_>) {

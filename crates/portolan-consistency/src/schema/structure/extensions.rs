@@ -2,18 +2,18 @@
 
 use portolan_resources::reflect::two_types;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::extension_kinds::{Kind, kind_of};
 use super::reporter::Reporter;
 use super::unused::may_be_unused;
 
 /// `typed_config` and `config_discovery` have different numbers in the kinds of extensions.
-pub(super) const CONFIG_2: Field = Field("typed_config", 2);
-pub(super) const CONFIG_3: Field = Field("typed_config", 3);
-pub(super) const CONFIG_4: Field = Field("typed_config", 4);
-pub(super) const DISCOVERY_3: Field = Field("config_discovery", 3);
-pub(super) const DISCOVERY_5: Field = Field("config_discovery", 5);
-pub(super) const IS_OPTIONAL: Field = Field("is_optional", 6);
+pub(super) const CONFIG_2: NamedField = NamedField("typed_config", 2);
+pub(super) const CONFIG_3: NamedField = NamedField("typed_config", 3);
+pub(super) const CONFIG_4: NamedField = NamedField("typed_config", 4);
+pub(super) const DISCOVERY_3: NamedField = NamedField("config_discovery", 3);
+pub(super) const DISCOVERY_5: NamedField = NamedField("config_discovery", 5);
+pub(super) const IS_OPTIONAL: NamedField = NamedField("is_optional", 6);
 
 const TLS: &str = "envoy.extensions.transport_sockets.tls.v3.";
 
@@ -167,8 +167,8 @@ fn compare_kinds(message: &str, needed: Kind, reporter: &mut Reporter<'_>) {
 
 fn require(
     extension: Body<'_>,
-    config: Field,
-    discovery: Option<Field>,
+    config: NamedField,
+    discovery: Option<NamedField>,
     kind: Option<Kind>,
     reporter: &mut Reporter<'_>,
 ) {

@@ -1,24 +1,24 @@
 use std::collections::BTreeSet;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::header_limits;
 use super::reporter::Reporter;
 use crate::schema::messages::message_named;
 
-pub(super) const NETWORK_FILTERS: Field = Field("filters", 3);
-pub(super) const HTTP_FILTERS: Field = Field("http_filters", 5);
-pub(super) const UPGRADE_CONFIGS: Field = Field("upgrade_configs", 23);
-pub(super) const UPGRADE_TYPE: Field = Field("upgrade_type", 1);
-pub(super) const UPGRADE_FILTERS: Field = Field("filters", 2);
-pub(super) const STRIP_MATCHING_PORT: Field = Field("strip_matching_host_port", 39);
-pub(super) const STRIP_ANY_PORT: Field = Field("strip_any_host_port", 42);
-pub(super) const TRUSTED_HOPS: Field = Field("xff_num_trusted_hops", 19);
-pub(super) const USE_REMOTE_ADDRESS: Field = Field("use_remote_address", 14);
-pub(super) const IP_DETECTION: Field = Field("original_ip_detection_extensions", 46);
+pub(super) const NETWORK_FILTERS: NamedField = NamedField("filters", 3);
+pub(super) const HTTP_FILTERS: NamedField = NamedField("http_filters", 5);
+pub(super) const UPGRADE_CONFIGS: NamedField = NamedField("upgrade_configs", 23);
+pub(super) const UPGRADE_TYPE: NamedField = NamedField("upgrade_type", 1);
+pub(super) const UPGRADE_FILTERS: NamedField = NamedField("filters", 2);
+pub(super) const STRIP_MATCHING_PORT: NamedField = NamedField("strip_matching_host_port", 39);
+pub(super) const STRIP_ANY_PORT: NamedField = NamedField("strip_any_host_port", 42);
+pub(super) const TRUSTED_HOPS: NamedField = NamedField("xff_num_trusted_hops", 19);
+pub(super) const USE_REMOTE_ADDRESS: NamedField = NamedField("use_remote_address", 14);
+pub(super) const IP_DETECTION: NamedField = NamedField("original_ip_detection_extensions", 46);
 /// These fields have the same numbers in network filters and HTTP filters.
-pub(super) const NAME: Field = Field("name", 1);
-pub(super) const TYPED_CONFIG: Field = Field("typed_config", 4);
-pub(super) const DISABLED: Field = Field("disabled", 7);
+pub(super) const NAME: NamedField = NamedField("name", 1);
+pub(super) const TYPED_CONFIG: NamedField = NamedField("typed_config", 4);
+pub(super) const DISABLED: NamedField = NamedField("disabled", 7);
 
 /// The filters that end a chain. Others pass connections or requests on to the next filter.
 pub(super) const TERMINAL: &[&str] = &[

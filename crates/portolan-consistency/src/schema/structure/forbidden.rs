@@ -3,7 +3,7 @@
 //! They are warnings, because a runtime key can turn that check off. The texts do not propose the key, because Envoy 1.40 rejects a
 //! missing `api_type` later anyway.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 use crate::schema::messages::message_named;
 
@@ -22,7 +22,7 @@ pub(in crate::schema) fn check(message: Body<'_>, reporter: &mut Reporter<'_>) {
         return;
     };
     for forbidden in plan.forbidden {
-        let field = Field(forbidden.name, forbidden.number);
+        let field = NamedField(forbidden.name, forbidden.number);
         let says = match forbidden.value {
             None if message.has(field) => {
                 "is deprecated, and Envoy rejects it by default".to_owned()

@@ -1,23 +1,23 @@
 //! Format strings, in which Envoy replaces commands such as `%REQ(x-user)%`.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::commands::{OF_EXTENSIONS, Parameters, parameters_of, similar_to};
 use super::reporter::Reporter;
 use super::values::INLINE_STRING;
 
-pub(super) const HEADER_VALUE: Field = Field("value", 2);
-pub(super) const TEXT_FORMAT: Field = Field("text_format", 1);
-pub(super) const JSON_FORMAT: Field = Field("json_format", 2);
-pub(super) const TEXT_FORMAT_SOURCE: Field = Field("text_format_source", 5);
-pub(super) const FORMATTERS: Field = Field("formatters", 6);
-pub(super) const STRUCT_FIELDS: Field = Field("fields", 1);
-pub(super) const HEADER: Field = Field("header", 1);
-pub(super) const ENTRY_KEY: Field = Field("key", 1);
-pub(super) const ENTRY_VALUE: Field = Field("value", 2);
-pub(super) const STRING_VALUE: Field = Field("string_value", 3);
-pub(super) const STRUCT_VALUE: Field = Field("struct_value", 5);
-pub(super) const LIST_VALUE: Field = Field("list_value", 6);
-pub(super) const LIST_VALUES: Field = Field("values", 1);
+pub(super) const HEADER_VALUE: NamedField = NamedField("value", 2);
+pub(super) const TEXT_FORMAT: NamedField = NamedField("text_format", 1);
+pub(super) const JSON_FORMAT: NamedField = NamedField("json_format", 2);
+pub(super) const TEXT_FORMAT_SOURCE: NamedField = NamedField("text_format_source", 5);
+pub(super) const FORMATTERS: NamedField = NamedField("formatters", 6);
+pub(super) const STRUCT_FIELDS: NamedField = NamedField("fields", 1);
+pub(super) const HEADER: NamedField = NamedField("header", 1);
+pub(super) const ENTRY_KEY: NamedField = NamedField("key", 1);
+pub(super) const ENTRY_VALUE: NamedField = NamedField("value", 2);
+pub(super) const STRING_VALUE: NamedField = NamedField("string_value", 3);
+pub(super) const STRUCT_VALUE: NamedField = NamedField("struct_value", 5);
+pub(super) const LIST_VALUE: NamedField = NamedField("list_value", 6);
+pub(super) const LIST_VALUES: NamedField = NamedField("values", 1);
 
 /// The messages whose added headers are format strings. Others send their values as they are.
 pub(super) const FORMATTED_HEADERS: [&str; 9] = [

@@ -1,16 +1,16 @@
 //! The limit for one HTTP/2 header, which must not exceed the limit for all headers of a message.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
-const MANAGER_HTTP2: Field = Field("http2_protocol_options", 9);
-const REQUEST_LIMIT: Field = Field("max_request_headers_kb", 29);
-const MANAGER_COMMON: Field = Field("common_http_protocol_options", 35);
-const RESPONSE_LIMIT: Field = Field("max_response_headers_kb", 7);
-const FIELD_LIMIT: Field = Field("max_header_field_size_kb", 19);
+const MANAGER_HTTP2: NamedField = NamedField("http2_protocol_options", 9);
+const REQUEST_LIMIT: NamedField = NamedField("max_request_headers_kb", 29);
+const MANAGER_COMMON: NamedField = NamedField("common_http_protocol_options", 35);
+const RESPONSE_LIMIT: NamedField = NamedField("max_response_headers_kb", 7);
+const FIELD_LIMIT: NamedField = NamedField("max_header_field_size_kb", 19);
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] = &[
+pub(super) const FIELDS: &[(&str, &[NamedField])] = &[
     (
         "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
         &[MANAGER_HTTP2, REQUEST_LIMIT, MANAGER_COMMON],
@@ -63,7 +63,7 @@ pub(super) fn cluster(
 
 fn compare(
     http2: Body<'_>,
-    limit: Field,
+    limit: NamedField,
     total: u64,
     path: &dyn Fn() -> String,
     reporter: &mut Reporter<'_>,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::clusters::{HEALTH_CHECKS, TRANSPORT_SOCKET, TYPED_CONFIG, lacks_alpn};
 use super::reporter::Reporter;
 use super::routes::fixed_headers;
@@ -12,23 +12,23 @@ pub(super) const HTTP: &str = "envoy.config.core.v3.HealthCheck.HttpHealthCheck"
 pub(super) const GRPC: &str = "envoy.config.core.v3.HealthCheck.GrpcHealthCheck";
 pub(super) const PAYLOAD: &str = "envoy.config.core.v3.HealthCheck.Payload";
 
-const SOCKET_MATCHES: Field = Field("transport_socket_matches", 43);
-const MATCHED_SOCKET: Field = Field("transport_socket", 3);
-const HTTP_CHECK: Field = Field("http_health_check", 8);
-const CODEC: Field = Field("codec_client_type", 10);
-const USES_ALPN: Field = Field("use_alpn_protocol", 15);
-const SEND: Field = Field("send", 3);
-const RECEIVE: Field = Field("receive", 4);
-const ADDED: Field = Field("request_headers_to_add", 6);
-const REMOVED: Field = Field("request_headers_to_remove", 8);
-const METHOD: Field = Field("method", 13);
-const BUFFER_SIZE: Field = Field("response_buffer_size", 14);
-const METADATA: Field = Field("initial_metadata", 3);
-const HEX: Field = Field("text", 1);
-const BINARY: Field = Field("binary", 2);
+const SOCKET_MATCHES: NamedField = NamedField("transport_socket_matches", 43);
+const MATCHED_SOCKET: NamedField = NamedField("transport_socket", 3);
+const HTTP_CHECK: NamedField = NamedField("http_health_check", 8);
+const CODEC: NamedField = NamedField("codec_client_type", 10);
+const USES_ALPN: NamedField = NamedField("use_alpn_protocol", 15);
+const SEND: NamedField = NamedField("send", 3);
+const RECEIVE: NamedField = NamedField("receive", 4);
+const ADDED: NamedField = NamedField("request_headers_to_add", 6);
+const REMOVED: NamedField = NamedField("request_headers_to_remove", 8);
+const METHOD: NamedField = NamedField("method", 13);
+const BUFFER_SIZE: NamedField = NamedField("response_buffer_size", 14);
+const METADATA: NamedField = NamedField("initial_metadata", 3);
+const HEX: NamedField = NamedField("text", 1);
+const BINARY: NamedField = NamedField("binary", 2);
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] = &[
+pub(super) const FIELDS: &[(&str, &[NamedField])] = &[
     (HTTP, &[SEND, RECEIVE, ADDED, REMOVED, METHOD, BUFFER_SIZE]),
     (HTTP, &[CODEC, USES_ALPN]),
     ("envoy.config.core.v3.HealthCheck", &[HTTP_CHECK]),
@@ -49,7 +49,7 @@ const DEFAULT_BUFFER_SIZE: u64 = 1024;
 const HTTP3: u64 = 2;
 
 /// The walk drops this field if it merges a health check, so only the check of the cluster can read it.
-const NAME: Field = Field("name", 27);
+const NAME: NamedField = NamedField("name", 27);
 
 /// Envoy 1.40 tells several checks apart by their names. An older one rejects them anyway.
 pub(super) fn names(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
@@ -84,7 +84,7 @@ pub(super) fn protocols(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
         let Some(http) = check.message(HTTP_CHECK) else {
             continue;
         };
-        let path = |field: Field| format!("health_checks[{at}].http_health_check.{}", field.0);
+        let path = |field: NamedField| format!("health_checks[{at}].http_health_check.{}", field.0);
         let uses_http3 = http.number(CODEC) == HTTP3;
         if http.number(USES_ALPN) == 0 {
             // Envoy aborts when it starts such a check.

@@ -4,25 +4,25 @@ use std::collections::BTreeSet;
 
 use portolan_core::REDACTED;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
 use super::urls;
 use super::values::inline;
 
-pub(super) const PROVIDERS: Field = Field("providers", 1);
-pub(super) const RULES: Field = Field("rules", 2);
-pub(super) const REQUIREMENT_MAP: Field = Field("requirement_map", 5);
-pub(super) const REQUIRES: Field = Field("requires", 2);
-pub(super) const REQUIREMENT_NAME: Field = Field("requirement_name", 3);
-pub(super) const PROVIDER_NAME: Field = Field("provider_name", 1);
-pub(super) const WITH_AUDIENCES: Field = Field("provider_and_audiences", 2);
-pub(super) const LISTS: [Field; 2] = [Field("requires_any", 3), Field("requires_all", 4)];
-pub(super) const REQUIREMENTS: Field = Field("requirements", 1);
-pub(super) const REMOTE_JWKS: Field = Field("remote_jwks", 3);
-pub(super) const LOCAL_JWKS: Field = Field("local_jwks", 4);
-pub(super) const HTTP_URI: Field = Field("http_uri", 1);
-pub(super) const URI: Field = Field("uri", 1);
+pub(super) const PROVIDERS: NamedField = NamedField("providers", 1);
+pub(super) const RULES: NamedField = NamedField("rules", 2);
+pub(super) const REQUIREMENT_MAP: NamedField = NamedField("requirement_map", 5);
+pub(super) const REQUIRES: NamedField = NamedField("requires", 2);
+pub(super) const REQUIREMENT_NAME: NamedField = NamedField("requirement_name", 3);
+pub(super) const PROVIDER_NAME: NamedField = NamedField("provider_name", 1);
+pub(super) const WITH_AUDIENCES: NamedField = NamedField("provider_and_audiences", 2);
+pub(super) const LISTS: [NamedField; 2] = [NamedField("requires_any", 3), NamedField("requires_all", 4)];
+pub(super) const REQUIREMENTS: NamedField = NamedField("requirements", 1);
+pub(super) const REMOTE_JWKS: NamedField = NamedField("remote_jwks", 3);
+pub(super) const LOCAL_JWKS: NamedField = NamedField("local_jwks", 4);
+pub(super) const HTTP_URI: NamedField = NamedField("http_uri", 1);
+pub(super) const URI: NamedField = NamedField("uri", 1);
 
 /// The walk reports deeper requirements.
 const MAX_DEPTH: usize = 50;

@@ -1,28 +1,28 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::matches::{CHAIN_NAME, is_ip, overlaps};
 use super::reporter::Reporter;
 use super::udp;
 
-pub(super) const ADDRESS: Field = Field("address", 2);
-pub(super) const ADDITIONAL_ADDRESSES: Field = Field("additional_addresses", 33);
-pub(super) const ADDITIONAL_ADDRESS: Field = Field("address", 1);
-pub(super) const FILTER_CHAINS: Field = Field("filter_chains", 3);
-pub(super) const DEFAULT_FILTER_CHAIN: Field = Field("default_filter_chain", 25);
-pub(super) const FILTER_CHAIN_MATCHER: Field = Field("filter_chain_matcher", 32);
+pub(super) const ADDRESS: NamedField = NamedField("address", 2);
+pub(super) const ADDITIONAL_ADDRESSES: NamedField = NamedField("additional_addresses", 33);
+pub(super) const ADDITIONAL_ADDRESS: NamedField = NamedField("address", 1);
+pub(super) const FILTER_CHAINS: NamedField = NamedField("filter_chains", 3);
+pub(super) const DEFAULT_FILTER_CHAIN: NamedField = NamedField("default_filter_chain", 25);
+pub(super) const FILTER_CHAIN_MATCHER: NamedField = NamedField("filter_chain_matcher", 32);
 /// Listeners with one of these fields need no address or no filter chain.
-pub(super) const SPECIAL: [Field; 3] = [
-    Field("api_listener", 19),
-    Field("internal_listener", 27),
-    Field("fcds_config", 36),
+pub(super) const SPECIAL: [NamedField; 3] = [
+    NamedField("api_listener", 19),
+    NamedField("internal_listener", 27),
+    NamedField("fcds_config", 36),
 ];
-pub(super) const SOCKET_ADDRESS: Field = Field("socket_address", 1);
-pub(super) const PROTOCOL: Field = Field("protocol", 1);
-pub(super) const IP: Field = Field("address", 2);
-pub(super) const RESOLVER_NAME: Field = Field("resolver_name", 5);
-pub(super) const IPV4_COMPAT: Field = Field("ipv4_compat", 6);
+pub(super) const SOCKET_ADDRESS: NamedField = NamedField("socket_address", 1);
+pub(super) const PROTOCOL: NamedField = NamedField("protocol", 1);
+pub(super) const IP: NamedField = NamedField("address", 2);
+pub(super) const RESOLVER_NAME: NamedField = NamedField("resolver_name", 5);
+pub(super) const IPV4_COMPAT: NamedField = NamedField("ipv4_compat", 6);
 
 pub(super) fn listener(listener: Body<'_>, reporter: &mut Reporter<'_>) {
     let is_special = SPECIAL.iter().any(|field| listener.has(*field));

@@ -3,23 +3,23 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use portolan_analysis::pieces::{ChainMatch, Claim};
+use portolan_analysis::pieces::{ChainMatch, MatchKey};
 use portolan_core::internal::text::abbreviate;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
-pub(super) const CHAIN_NAME: Field = Field("name", 7);
-pub(super) const FILTER_CHAIN_MATCH: Field = Field("filter_chain_match", 1);
-pub(super) const SERVER_NAMES: Field = Field("server_names", 11);
-pub(super) const ADDRESS_SUFFIX: Field = Field("address_suffix", 4);
-pub(super) const SUFFIX_LEN: Field = Field("suffix_len", 5);
-pub(super) const RANGES: [Field; 3] = [
-    Field("prefix_ranges", 3),
-    Field("direct_source_prefix_ranges", 13),
-    Field("source_prefix_ranges", 6),
+pub(super) const CHAIN_NAME: NamedField = NamedField("name", 7);
+pub(super) const FILTER_CHAIN_MATCH: NamedField = NamedField("filter_chain_match", 1);
+pub(super) const SERVER_NAMES: NamedField = NamedField("server_names", 11);
+pub(super) const ADDRESS_SUFFIX: NamedField = NamedField("address_suffix", 4);
+pub(super) const SUFFIX_LEN: NamedField = NamedField("suffix_len", 5);
+pub(super) const RANGES: [NamedField; 3] = [
+    NamedField("prefix_ranges", 3),
+    NamedField("direct_source_prefix_ranges", 13),
+    NamedField("source_prefix_ranges", 6),
 ];
-pub(super) const ADDRESS_PREFIX: Field = Field("address_prefix", 1);
+pub(super) const ADDRESS_PREFIX: NamedField = NamedField("address_prefix", 1);
 
 /// The maximum number of combinations to compare in one listener, beyond one for each value that it has.
 const MAX_COMBINATIONS: usize = 10_000;
@@ -38,7 +38,7 @@ pub(super) fn overlaps<'a>(chains: impl Iterator<Item = Body<'a>>, reporter: &mu
     {
         return;
     }
-    let mut owners: BTreeMap<Claim, usize> = BTreeMap::new();
+    let mut owners: BTreeMap<MatchKey, usize> = BTreeMap::new();
     let mut budget = MAX_COMBINATIONS;
     for (at, chain) in chains.iter().enumerate() {
         unusable(criteria_of(*chain), at, reporter);
@@ -51,7 +51,7 @@ pub(super) fn overlaps<'a>(chains: impl Iterator<Item = Body<'a>>, reporter: &mu
 
         let mut rival = None;
         let mut has_repetition = false;
-        for claim in matched.claims(usize::MAX) {
+        for claim in matched.match_keys(usize::MAX) {
             match owners.insert(claim, at) {
                 Some(owner) if owner == at => has_repetition = true,
                 Some(owner) => rival = Some(owner),

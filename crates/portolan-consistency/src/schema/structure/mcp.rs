@@ -1,15 +1,15 @@
 //! A rule of Envoy 1.40 for the MCP filter, which the newer pinned schema has dropped.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
 pub(super) const FILTER: &str = "envoy.extensions.filters.http.mcp.v3.Mcp";
 pub(super) const OVERRIDE: &str = "envoy.extensions.filters.http.mcp.v3.McpOverride";
-const FILTER_LIMIT: Field = Field("max_request_body_size", 3);
-const OVERRIDE_LIMIT: Field = Field("max_request_body_size", 2);
+const FILTER_LIMIT: NamedField = NamedField("max_request_body_size", 3);
+const OVERRIDE_LIMIT: NamedField = NamedField("max_request_body_size", 2);
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] =
+pub(super) const FIELDS: &[(&str, &[NamedField])] =
     &[(FILTER, &[FILTER_LIMIT]), (OVERRIDE, &[OVERRIDE_LIMIT])];
 
 const MAX_BODY_SIZE: u64 = 10 << 20;

@@ -41,7 +41,7 @@ mod upstreams;
 mod urls;
 mod values;
 
-pub(super) use self::body::{Body, Field};
+pub(super) use self::body::{Body, NamedField};
 pub(super) use self::forbidden::check as check_forbidden;
 pub(super) use self::reporter::{Problem, Reporter};
 pub(super) use self::routes::{large_bodies, only_body_limit};

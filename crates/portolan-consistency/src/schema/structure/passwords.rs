@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use portolan_core::REDACTED;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 use super::values::inline;
 
 pub(super) const FILTER: &str = "envoy.extensions.filters.http.basic_auth.v3.BasicAuth";
 pub(super) const OVERRIDE: &str = "envoy.extensions.filters.http.basic_auth.v3.BasicAuthPerRoute";
-const USERS: Field = Field("users", 1);
+const USERS: NamedField = NamedField("users", 1);
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] = &[(FILTER, &[USERS]), (OVERRIDE, &[USERS])];
+pub(super) const FIELDS: &[(&str, &[NamedField])] = &[(FILTER, &[USERS]), (OVERRIDE, &[USERS])];
 
 /// The length of a SHA-1 hash in Base64.
 const HASH_LEN: usize = 28;

@@ -1,10 +1,10 @@
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 use crate::schema::RegexLimit;
 use crate::schema::re2::{self, Charset, Unparsed};
 use crate::way_out::{FEWER_REPETITIONS, SHRINK_REGEX};
 
-pub(super) const REGEX: Field = Field("regex", 2);
+pub(super) const REGEX: NamedField = NamedField("regex", 2);
 
 /// UTF-8 makes a program at most this many times larger, unless it has a Unicode class.
 const MAX_GROWTH: usize = 8;

@@ -2,16 +2,16 @@
 
 use portolan_resources::reflect::{HTTP_FILTERS, two_types};
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::extension_kinds::{Kind, kind_of};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};
 use super::reporter::Reporter;
 use super::unused::may_be_unused;
 
-pub(super) const CONFIG: Field = Field("config", 1);
-pub(super) const IS_OPTIONAL: Field = Field("is_optional", 2);
-pub(super) const DISABLED: Field = Field("disabled", 3);
-pub(super) const TOKEN_BUCKET: Field = Field("token_bucket", 3);
+pub(super) const CONFIG: NamedField = NamedField("config", 1);
+pub(super) const IS_OPTIONAL: NamedField = NamedField("is_optional", 2);
+pub(super) const DISABLED: NamedField = NamedField("disabled", 3);
+pub(super) const TOKEN_BUCKET: NamedField = NamedField("token_bucket", 3);
 
 const WRAPPER: &str = "envoy.config.route.v3.FilterConfig";
 
@@ -23,7 +23,7 @@ pub(super) const WITHOUT_ROUTE_TYPE: [&str; 3] = [
 ];
 
 /// Checks the map `typed_per_filter_config` of a message.
-pub(super) fn configurations(message: Body<'_>, map: Field, reporter: &mut Reporter<'_>) {
+pub(super) fn configurations(message: Body<'_>, map: NamedField, reporter: &mut Reporter<'_>) {
     for entry in message.all(map) {
         let fault = match entry.any(ENTRY_VALUE) {
             Some((WRAPPER, wrapper)) if wrapper.number(DISABLED) != 0 => None,

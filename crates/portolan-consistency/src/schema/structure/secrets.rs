@@ -4,18 +4,18 @@ use std::time::SystemTime;
 
 use portolan_core::REDACTED;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 use super::values::inline;
 use crate::certificates::{Block, PublicKey, blocks, validities};
 
-pub(super) const CERTIFICATE_CHAIN: Field = Field("certificate_chain", 1);
-pub(super) const PRIVATE_KEY: Field = Field("private_key", 2);
-pub(super) const PASSWORD: Field = Field("password", 3);
-pub(super) const PRIVATE_KEY_PROVIDER: Field = Field("private_key_provider", 6);
-pub(super) const PKCS12: Field = Field("pkcs12", 8);
-pub(super) const TRUSTED_CA: Field = Field("trusted_ca", 1);
-pub(super) const CUSTOM_VALIDATOR: Field = Field("custom_validator_config", 12);
+pub(super) const CERTIFICATE_CHAIN: NamedField = NamedField("certificate_chain", 1);
+pub(super) const PRIVATE_KEY: NamedField = NamedField("private_key", 2);
+pub(super) const PASSWORD: NamedField = NamedField("password", 3);
+pub(super) const PRIVATE_KEY_PROVIDER: NamedField = NamedField("private_key_provider", 6);
+pub(super) const PKCS12: NamedField = NamedField("pkcs12", 8);
+pub(super) const TRUSTED_CA: NamedField = NamedField("trusted_ca", 1);
+pub(super) const CUSTOM_VALIDATOR: NamedField = NamedField("custom_validator_config", 12);
 
 const SECRET: &str = "envoy.extensions.transport_sockets.tls.v3.Secret";
 const LISTENER_SOCKETS: [&str; 3] = [
@@ -114,7 +114,7 @@ pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
 }
 
 /// Checks that all certificates are readable, and returns the key of the first one.
-fn first_certificate(pem: &[u8], field: Field, reporter: &mut Reporter<'_>) -> Option<PublicKey> {
+fn first_certificate(pem: &[u8], field: NamedField, reporter: &mut Reporter<'_>) -> Option<PublicKey> {
     if pem == REDACTED.as_bytes() {
         return None;
     }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
-pub(super) const CREDENTIALS: Field = Field("credentials", 1);
-pub(super) const KEY: Field = Field("key", 1);
-pub(super) const HTTP_SERVICE: Field = Field("http_service", 3);
-pub(super) const GRPC_SERVICES: Field = Field("grpc_services", 4);
-pub(super) const PASS_THROUGH: Field = Field("pass_through_mode", 1);
-pub(super) const CACHE_TIME: Field = Field("cache_time", 3);
+pub(super) const CREDENTIALS: NamedField = NamedField("credentials", 1);
+pub(super) const KEY: NamedField = NamedField("key", 1);
+pub(super) const HTTP_SERVICE: NamedField = NamedField("http_service", 3);
+pub(super) const GRPC_SERVICES: NamedField = NamedField("grpc_services", 4);
+pub(super) const PASS_THROUGH: NamedField = NamedField("pass_through_mode", 1);
+pub(super) const CACHE_TIME: NamedField = NamedField("cache_time", 3);
 
 pub(super) const HEALTH_CHECK: &str = "envoy.extensions.filters.http.health_check.v3.HealthCheck";
 pub(super) const HTTP_AUTHZ: &str = "envoy.extensions.filters.http.ext_authz.v3.ExtAuthz";
@@ -21,12 +21,12 @@ pub(super) const ACCESS_LOG: &str =
 pub(super) const API_SOURCE: &str = "envoy.config.core.v3.ApiConfigSource";
 
 /// The version of the protocol has another number in each message.
-pub(super) const VERSIONS: [(&str, Field); 5] = [
-    (HTTP_AUTHZ, Field("transport_api_version", 12)),
-    (NETWORK_AUTHZ, Field("transport_api_version", 5)),
-    (RATE_LIMIT, Field("transport_api_version", 4)),
-    (ACCESS_LOG, Field("transport_api_version", 6)),
-    (API_SOURCE, Field("transport_api_version", 8)),
+pub(super) const VERSIONS: [(&str, NamedField); 5] = [
+    (HTTP_AUTHZ, NamedField("transport_api_version", 12)),
+    (NETWORK_AUTHZ, NamedField("transport_api_version", 5)),
+    (RATE_LIMIT, NamedField("transport_api_version", 4)),
+    (ACCESS_LOG, NamedField("transport_api_version", 6)),
+    (API_SOURCE, NamedField("transport_api_version", 8)),
 ];
 
 /// `ApiVersion.V2`.

@@ -1,10 +1,10 @@
 //! Templates of paths, such as `/orders/{id}/{rest=**}`.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
-pub(super) const PATH_TEMPLATE: Field = Field("path_template", 1);
-pub(super) const PATH_TEMPLATE_REWRITE: Field = Field("path_template_rewrite", 1);
+pub(super) const PATH_TEMPLATE: NamedField = NamedField("path_template", 1);
+pub(super) const PATH_TEMPLATE_REWRITE: NamedField = NamedField("path_template_rewrite", 1);
 
 const MAX_VARIABLES: usize = 5;
 const MAX_NAME_CHARS: usize = 16;

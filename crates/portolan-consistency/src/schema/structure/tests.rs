@@ -3,12 +3,12 @@
 use portolan_resources::reflect::{HTTP_FILTERS, TWO_TYPES};
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
-use super::body::Field;
+use super::body::NamedField;
 use super::*;
 use crate::schema::messages::message_named;
 
 /// The fields by message.
-fn fields() -> Vec<(&'static str, Vec<Field>)> {
+fn fields() -> Vec<(&'static str, Vec<NamedField>)> {
     let parts = [
         of_clusters(),
         of_endpoints(),
@@ -37,7 +37,7 @@ fn fields() -> Vec<(&'static str, Vec<Field>)> {
     parts.into_iter().flatten().chain(declared).collect()
 }
 
-fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {
+fn of_clusters() -> Vec<(&'static str, Vec<NamedField>)> {
     let cluster = vec![
         clusters::DISCOVERY_TYPE,
         clusters::CLUSTER_TYPE,
@@ -81,7 +81,7 @@ fn of_clusters() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_endpoints() -> Vec<(&'static str, Vec<Field>)> {
+fn of_endpoints() -> Vec<(&'static str, Vec<NamedField>)> {
     let locality = vec![
         endpoints::PRIORITY,
         endpoints::LB_ENDPOINTS,
@@ -114,7 +114,7 @@ fn of_endpoints() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_extensions() -> Vec<(&'static str, Vec<Field>)> {
+fn of_extensions() -> Vec<(&'static str, Vec<NamedField>)> {
     use extensions::*;
 
     vec![
@@ -143,7 +143,7 @@ fn of_extensions() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
+fn of_listeners() -> Vec<(&'static str, Vec<NamedField>)> {
     let mut listener = vec![
         listeners::ADDRESS,
         listeners::ADDITIONAL_ADDRESSES,
@@ -182,7 +182,7 @@ fn of_listeners() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_udp() -> Vec<(&'static str, Vec<Field>)> {
+fn of_udp() -> Vec<(&'static str, Vec<NamedField>)> {
     use udp::*;
 
     let listener = vec![
@@ -211,7 +211,7 @@ fn of_udp() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_http() -> Vec<(&'static str, Vec<Field>)> {
+fn of_http() -> Vec<(&'static str, Vec<NamedField>)> {
     const MANAGER: &str =
         "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
     const UPGRADE: &str = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.UpgradeConfig";
@@ -239,7 +239,7 @@ fn of_http() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_routes() -> Vec<(&'static str, Vec<Field>)> {
+fn of_routes() -> Vec<(&'static str, Vec<NamedField>)> {
     let headers = |headers: routes::Headers| {
         headers
             .added
@@ -247,7 +247,7 @@ fn of_routes() -> Vec<(&'static str, Vec<Field>)> {
             .chain(headers.removed)
             .chain([headers.filters])
     };
-    let with = |fields: &[Field], of| fields.iter().copied().chain(headers(of)).collect();
+    let with = |fields: &[NamedField], of| fields.iter().copied().chain(headers(of)).collect();
     let action = [routes::WEIGHTED_CLUSTERS, routes::UPGRADE_CONFIGS];
     vec![
         (
@@ -304,7 +304,7 @@ fn of_routes() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_tls() -> Vec<(&'static str, Vec<Field>)> {
+fn of_tls() -> Vec<(&'static str, Vec<NamedField>)> {
     let mut common = vec![
         tls::ALPN_PROTOCOLS,
         tls::TLS_CERTIFICATES,
@@ -333,7 +333,7 @@ fn of_tls() -> Vec<(&'static str, Vec<Field>)> {
 }
 
 #[expect(clippy::too_many_lines, reason = "a table")]
-fn of_values() -> Vec<(&'static str, Vec<Field>)> {
+fn of_values() -> Vec<(&'static str, Vec<NamedField>)> {
     use formats::*;
     use secrets::*;
     let weighted = routes::OF_WEIGHTED_CLUSTER;
@@ -441,7 +441,7 @@ fn of_values() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_jwt() -> Vec<(&'static str, Vec<Field>)> {
+fn of_jwt() -> Vec<(&'static str, Vec<NamedField>)> {
     use jwt::*;
     vec![
         (
@@ -480,7 +480,7 @@ fn of_jwt() -> Vec<(&'static str, Vec<Field>)> {
     ]
 }
 
-fn of_services() -> Vec<(&'static str, Vec<Field>)> {
+fn of_services() -> Vec<(&'static str, Vec<NamedField>)> {
     use services::*;
     let mut all = vec![
         (
@@ -517,7 +517,7 @@ fn each_field_has_the_number_that_the_schema_has() {
     let pool = DescriptorPool::decode(portolan_types::FILE_DESCRIPTOR_SET).unwrap();
     for (name, fields) in fields() {
         let message = described(&pool, name);
-        for Field(field, number) in fields {
+        for NamedField(field, number) in fields {
             let found = message.get_field_by_name(field).map(|found| found.number());
             assert_eq!(found, Some(number), "{name}.{field}");
         }
@@ -548,7 +548,7 @@ fn merged_messages_keep_the_fields_that_checks_read() {
         .filter(|(name, _)| !name.ends_with("Entry"));
     for (name, fields) in messages {
         let plan = message_named(name).unwrap_or_else(|| panic!("{name} has no plan"));
-        for Field(field, number) in fields {
+        for NamedField(field, number) in fields {
             let is_kept = plan.find(number, 0).is_some();
             assert_eq!(is_kept, !FREE_NUMBERS.contains(&field), "{name}.{field}");
         }

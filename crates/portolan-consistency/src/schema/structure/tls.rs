@@ -1,32 +1,32 @@
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
-pub(super) const COMMON_TLS_CONTEXT: Field = Field("common_tls_context", 1);
-pub(super) const SNI: Field = Field("sni", 2);
-pub(super) const ALPN_PROTOCOLS: Field = Field("alpn_protocols", 4);
-pub(super) const TLS_CERTIFICATES: Field = Field("tls_certificates", 2);
-pub(super) const SDS_CERTIFICATES: Field = Field("tls_certificate_sds_secret_configs", 6);
+pub(super) const COMMON_TLS_CONTEXT: NamedField = NamedField("common_tls_context", 1);
+pub(super) const SNI: NamedField = NamedField("sni", 2);
+pub(super) const ALPN_PROTOCOLS: NamedField = NamedField("alpn_protocols", 4);
+pub(super) const TLS_CERTIFICATES: NamedField = NamedField("tls_certificates", 2);
+pub(super) const SDS_CERTIFICATES: NamedField = NamedField("tls_certificate_sds_secret_configs", 6);
 /// Other sources of certificates.
-pub(super) const OTHER_CERTIFICATES: [Field; 5] = [
-    Field("tls_certificate_certificate_provider", 9),
-    Field("tls_certificate_certificate_provider_instance", 11),
-    Field("custom_handshaker", 13),
-    Field("tls_certificate_provider_instance", 14),
-    Field("custom_tls_certificate_selector", 16),
+pub(super) const OTHER_CERTIFICATES: [NamedField; 5] = [
+    NamedField("tls_certificate_certificate_provider", 9),
+    NamedField("tls_certificate_certificate_provider_instance", 11),
+    NamedField("custom_handshaker", 13),
+    NamedField("tls_certificate_provider_instance", 14),
+    NamedField("custom_tls_certificate_selector", 16),
 ];
-pub(super) const VALIDATION_CONTEXT: Field = Field("validation_context", 3);
+pub(super) const VALIDATION_CONTEXT: NamedField = NamedField("validation_context", 3);
 /// The names of peers to accept.
-pub(super) const NAMES: [Field; 2] = [
-    Field("match_typed_subject_alt_names", 15),
-    Field("match_subject_alt_names", 9),
+pub(super) const NAMES: [NamedField; 2] = [
+    NamedField("match_typed_subject_alt_names", 15),
+    NamedField("match_subject_alt_names", 9),
 ];
 /// Ways to verify the certificates of peers.
-pub(super) const AUTHORITIES: [Field; 4] = [
-    Field("trusted_ca", 1),
+pub(super) const AUTHORITIES: [NamedField; 4] = [
+    NamedField("trusted_ca", 1),
     // Only gRPC clients have this one.
-    Field("system_root_certs", 17),
-    Field("ca_certificate_provider_instance", 13),
-    Field("custom_validator_config", 12),
+    NamedField("system_root_certs", 17),
+    NamedField("ca_certificate_provider_instance", 13),
+    NamedField("custom_validator_config", 12),
 ];
 
 /// TLS has one byte for the length of a protocol's name.
@@ -79,7 +79,7 @@ pub(super) fn common(context: Body<'_>, reporter: &mut Reporter<'_>) {
     let Some(validation) = context.message(VALIDATION_CONTEXT) else {
         return;
     };
-    let has = |fields: &[Field]| fields.iter().any(|field| validation.has(*field));
+    let has = |fields: &[NamedField]| fields.iter().any(|field| validation.has(*field));
     if has(&NAMES) && !has(&AUTHORITIES) {
         reporter.lack(
             "validation_context.trusted_ca",

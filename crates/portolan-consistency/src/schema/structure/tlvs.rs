@@ -2,19 +2,19 @@
 //!
 //! The checks start at the lists, because the walk drops a TLV's `value` if it merges that message.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 
 pub(super) const SOCKET: &str = "envoy.config.core.v3.ProxyProtocolConfig";
 pub(super) const TCP_PROXY: &str = "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy";
 
-const SOCKET_TLVS: Field = Field("added_tlvs", 3);
-const TCP_PROXY_TLVS: Field = Field("proxy_protocol_tlvs", 19);
-const VALUE: Field = Field("value", 2);
-const FORMAT: Field = Field("format_string", 3);
+const SOCKET_TLVS: NamedField = NamedField("added_tlvs", 3);
+const TCP_PROXY_TLVS: NamedField = NamedField("proxy_protocol_tlvs", 19);
+const VALUE: NamedField = NamedField("value", 2);
+const FORMAT: NamedField = NamedField("format_string", 3);
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] = &[
+pub(super) const FIELDS: &[(&str, &[NamedField])] = &[
     (SOCKET, &[SOCKET_TLVS]),
     (TCP_PROXY, &[TCP_PROXY_TLVS]),
     ("envoy.config.core.v3.TlvEntry", &[VALUE, FORMAT]),
@@ -28,7 +28,7 @@ pub(super) fn of_tcp_proxy(proxy: Body<'_>, reporter: &mut Reporter<'_>) {
     entries(proxy, TCP_PROXY_TLVS, reporter);
 }
 
-fn entries(owner: Body<'_>, list: Field, reporter: &mut Reporter<'_>) {
+fn entries(owner: Body<'_>, list: NamedField, reporter: &mut Reporter<'_>) {
     for (at, entry) in owner.all(list).enumerate() {
         let has_value = entry
             .message(VALUE)

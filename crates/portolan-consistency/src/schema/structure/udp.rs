@@ -3,7 +3,7 @@
 //! The usual mistake is a TLS listener that was copied for HTTP/3, and kept a part that only works on TCP. Each rule names the
 //! function of Envoy that enforces it.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::extension_kinds::{Kind, kind_of};
 use super::extensions::{CONFIG_3, CONFIG_4, DISCOVERY_5};
 use super::filters::NETWORK_FILTERS;
@@ -12,16 +12,16 @@ use super::reporter::Reporter;
 use super::tls::{ALPN_PROTOCOLS, COMMON_TLS_CONTEXT};
 use crate::schema::messages::message_named;
 
-pub(super) const API_LISTENER: Field = Field("api_listener", 19);
-pub(super) const FCDS_CONFIG: Field = Field("fcds_config", 36);
-pub(super) const LISTENER_FILTERS: Field = Field("listener_filters", 9);
-pub(super) const UDP_CONFIG: Field = Field("udp_listener_config", 18);
-pub(super) const BALANCE_CONFIG: Field = Field("connection_balance_config", 20);
-pub(super) const ENABLE_MPTCP: Field = Field("enable_mptcp", 30);
-pub(super) const QUIC_OPTIONS: Field = Field("quic_options", 7);
-pub(super) const TRANSPORT_SOCKET: Field = Field("transport_socket", 6);
-pub(super) const TYPE_URLS: Field = Field("type_urls", 4);
-pub(super) const CODEC_TYPE: Field = Field("codec_type", 1);
+pub(super) const API_LISTENER: NamedField = NamedField("api_listener", 19);
+pub(super) const FCDS_CONFIG: NamedField = NamedField("fcds_config", 36);
+pub(super) const LISTENER_FILTERS: NamedField = NamedField("listener_filters", 9);
+pub(super) const UDP_CONFIG: NamedField = NamedField("udp_listener_config", 18);
+pub(super) const BALANCE_CONFIG: NamedField = NamedField("connection_balance_config", 20);
+pub(super) const ENABLE_MPTCP: NamedField = NamedField("enable_mptcp", 30);
+pub(super) const QUIC_OPTIONS: NamedField = NamedField("quic_options", 7);
+pub(super) const TRANSPORT_SOCKET: NamedField = NamedField("transport_socket", 6);
+pub(super) const TYPE_URLS: NamedField = NamedField("type_urls", 4);
+pub(super) const CODEC_TYPE: NamedField = NamedField("codec_type", 1);
 
 pub(super) const MANAGER: &str =
     "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
@@ -29,22 +29,22 @@ const QUIC_SOCKET: &str = "envoy.extensions.transport_sockets.quic.v3.QuicDownst
 const TCP_FILTERS: &str = "envoy.extensions.filters.listener.";
 const UDP_FILTERS: &str = "envoy.extensions.filters.udp.";
 
-const TLS_CONTEXT: Field = Field("downstream_tls_context", 1);
+const TLS_CONTEXT: NamedField = NamedField("downstream_tls_context", 1);
 
 /// The sockets of a listener that wrap another one, with the field that has it.
-const WRAPPERS: [(&str, Field); 2] = [
+const WRAPPERS: [(&str, NamedField); 2] = [
     (
         "envoy.extensions.transport_sockets.tap.v3.Tap",
-        Field("transport_socket", 2),
+        NamedField("transport_socket", 2),
     ),
     (
         "envoy.extensions.transport_sockets.tcp_stats.v3.Config",
-        Field("transport_socket", 1),
+        NamedField("transport_socket", 1),
     ),
 ];
 
 #[cfg(test)]
-pub(super) const SOCKET_FIELDS: &[(&str, &[Field])] = &[
+pub(super) const SOCKET_FIELDS: &[(&str, &[NamedField])] = &[
     (QUIC_SOCKET, &[TLS_CONTEXT]),
     (WRAPPERS[0].0, &[WRAPPERS[0].1]),
     (WRAPPERS[1].0, &[WRAPPERS[1].1]),
@@ -150,7 +150,7 @@ fn listener_filter(filter: Body<'_>, at: usize, transport: Transport, reporter: 
 fn filter_type(
     message: &str,
     at: usize,
-    field: Field,
+    field: NamedField,
     transport: Transport,
     reporter: &mut Reporter<'_>,
 ) {

@@ -3,7 +3,7 @@
 //! Envoy ignores an unknown field by default, so the setting silently has no effect. These are warnings, because the
 //! proxies may be newer.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::reporter::Reporter;
 use crate::schema::messages::message_named;
 
@@ -16,7 +16,7 @@ pub(in crate::schema) fn check(message: Body<'_>, reporter: &mut Reporter<'_>) {
     };
     for (at, field) in plan.fields.iter().enumerate() {
         let is_unreleased = plan.unreleased & (1 << at) != 0;
-        if is_unreleased && message.has(Field(field.name, field.number)) {
+        if is_unreleased && message.has(NamedField(field.name, field.number)) {
             reporter.warn(
                 field.name,
                 "is newer than Envoy 1.40, which ignores it".to_owned(),

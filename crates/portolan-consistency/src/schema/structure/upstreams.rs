@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::clusters::{
     AUTO_CONFIG, EXTENSION_OPTIONS, GRPC_HEALTH_CHECK, HEALTH_CHECKS, HTTP_PROTOCOL_OPTIONS,
     HTTP2_OPTIONS, OPTIONS, RAW_BUFFER, TRANSPORT_SOCKET, TYPED_CONFIG,
@@ -13,31 +13,31 @@ use super::reporter::Reporter;
 
 pub(super) const CIRCUIT_BREAKERS: &str = "envoy.config.cluster.v3.CircuitBreakers";
 
-const HTTP1_OPTIONS: Field = Field("http_protocol_options", 13);
-const SELECTION: Field = Field("protocol_selection", 26);
-const COMMON_OPTIONS: Field = Field("common_http_protocol_options", 29);
-const MAX_REQUESTS: Field = Field("max_requests_per_connection", 9);
-const TYPED_COMMON_OPTIONS: Field = Field("common_http_protocol_options", 1);
-const COMMON_MAX_REQUESTS: Field = Field("max_requests_per_connection", 6);
-const EXPLICIT_CONFIG: Field = Field("explicit_http_config", 3);
-const DOWNSTREAM_CONFIG: Field = Field("use_downstream_protocol_config", 4);
+const HTTP1_OPTIONS: NamedField = NamedField("http_protocol_options", 13);
+const SELECTION: NamedField = NamedField("protocol_selection", 26);
+const COMMON_OPTIONS: NamedField = NamedField("common_http_protocol_options", 29);
+const MAX_REQUESTS: NamedField = NamedField("max_requests_per_connection", 9);
+const TYPED_COMMON_OPTIONS: NamedField = NamedField("common_http_protocol_options", 1);
+const COMMON_MAX_REQUESTS: NamedField = NamedField("max_requests_per_connection", 6);
+const EXPLICIT_CONFIG: NamedField = NamedField("explicit_http_config", 3);
+const DOWNSTREAM_CONFIG: NamedField = NamedField("use_downstream_protocol_config", 4);
 /// These two have the same numbers in all three ways to choose the version.
-const HTTP2: Field = Field("http2_protocol_options", 2);
-const HTTP3: Field = Field("http3_protocol_options", 3);
-const PROTOCOLS_CACHE: Field = Field("alternate_protocols_cache_options", 4);
-const SOCKET_NAME: Field = Field("name", 1);
-const PER_HOST: Field = Field("per_host_thresholds", 2);
-const PRIORITY: Field = Field("priority", 1);
-const ONLY_PER_CLUSTER: [Field; 5] = [
-    Field("max_pending_requests", 3),
-    Field("max_requests", 4),
-    Field("max_retries", 5),
-    Field("max_connection_pools", 7),
-    Field("retry_budget", 8),
+const HTTP2: NamedField = NamedField("http2_protocol_options", 2);
+const HTTP3: NamedField = NamedField("http3_protocol_options", 3);
+const PROTOCOLS_CACHE: NamedField = NamedField("alternate_protocols_cache_options", 4);
+const SOCKET_NAME: NamedField = NamedField("name", 1);
+const PER_HOST: NamedField = NamedField("per_host_thresholds", 2);
+const PRIORITY: NamedField = NamedField("priority", 1);
+const ONLY_PER_CLUSTER: [NamedField; 5] = [
+    NamedField("max_pending_requests", 3),
+    NamedField("max_requests", 4),
+    NamedField("max_retries", 5),
+    NamedField("max_connection_pools", 7),
+    NamedField("retry_budget", 8),
 ];
 
 #[cfg(test)]
-pub(super) const FIELDS: &[(&str, &[Field])] = &[
+pub(super) const FIELDS: &[(&str, &[NamedField])] = &[
     (
         "envoy.config.cluster.v3.Cluster",
         &[HTTP1_OPTIONS, SELECTION, COMMON_OPTIONS, MAX_REQUESTS],

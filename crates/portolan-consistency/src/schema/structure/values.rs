@@ -1,13 +1,13 @@
 //! Values whose type allows more than Envoy does: durations, ranges of addresses, and token buckets.
 
-use super::body::{Body, Field};
+use super::body::{Body, NamedField};
 use super::matches::{ADDRESS_PREFIX, is_ip};
 use super::reporter::Reporter;
 
-pub(super) const INLINE_BYTES: Field = Field("inline_bytes", 2);
-pub(super) const INLINE_STRING: Field = Field("inline_string", 3);
-pub(super) const MAX_TOKENS: Field = Field("max_tokens", 1);
-pub(super) const FILL_INTERVAL: Field = Field("fill_interval", 3);
+pub(super) const INLINE_BYTES: NamedField = NamedField("inline_bytes", 2);
+pub(super) const INLINE_STRING: NamedField = NamedField("inline_string", 3);
+pub(super) const MAX_TOKENS: NamedField = NamedField("max_tokens", 1);
+pub(super) const FILL_INTERVAL: NamedField = NamedField("fill_interval", 3);
 
 /// The messages in which Envoy rejects an invalid range. In others, it can skip the range.
 pub(super) const STRICT_RANGES: [&str; 4] = [

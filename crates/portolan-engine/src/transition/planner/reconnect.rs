@@ -8,26 +8,26 @@ use portolan_core::{Draining, Name, Snapshot, TypeUrl, View};
 use super::{Permitted, Planner};
 use crate::transition::client_state::ClientState;
 use crate::transition::context::{Context, cluster_type, clusters_of, is_cluster, may_refer};
-use crate::transition::reconnect::claim::Claim;
+use crate::transition::reconnect::initial_versions::InitialVersions;
 use crate::transition::reconnect::clocks::{Clocks, PreviousClocks};
 use crate::transition::reconnect::cluster_stream::ClusterStream;
 use crate::transition::reconnect::routes_first::RoutesFirst;
 
 impl Planner {
     /// Handles the first request for a type.
-    pub(crate) fn add_type(&mut self, client: &dyn ClientState, mut claim: Claim) {
+    pub(crate) fn add_type(&mut self, client: &dyn ClientState, mut initial_versions: InitialVersions) {
         let Some(config) = &self.config else {
             return;
         };
         if is_cluster(client.resource_type()) {
             self.cluster_request.note_requested();
             self.known_clusters.note_report(None);
-            if claim != Claim::Nothing && !client.is_wildcard() {
+            if initial_versions != InitialVersions::Nothing && !client.is_wildcard() {
                 self.routes_first = RoutesFirst::Reconnected;
             }
         } else if self.cluster_request.stream() != ClusterStream::Requested {
             // An override forgets the claims, so their absence then proves nothing.
-            let is_new_process = claim == Claim::Nothing
+            let is_new_process = initial_versions == InitialVersions::Nothing
                 && !self.resume.has_claims()
                 && !self.overriding.is_active();
             if is_new_process
@@ -41,9 +41,9 @@ impl Planner {
         }
         if self.cluster_request.stream() == ClusterStream::Elsewhere {
             // This stream has no transitions, so the client's resources do not matter.
-            claim = Claim::Nothing;
+            initial_versions = InitialVersions::Nothing;
         }
-        self.resume.add(client.url(), claim);
+        self.resume.add(client.url(), initial_versions);
     }
 
     /// Stops expecting a request for clusters when it is overdue.
@@ -60,7 +60,7 @@ impl Planner {
     }
 
     /// Whether the settlement waits for a request for clusters that may never come.
-    pub(crate) fn may_be_unsettled_in_vain(&self) -> bool {
+    pub(crate) fn awaits_optional_cds_request(&self) -> bool {
         self.cluster_request.is_missed()
     }
 

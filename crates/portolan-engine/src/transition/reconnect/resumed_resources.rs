@@ -14,7 +14,7 @@ use core::cell::OnceCell;
 
 use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, TypeUrl, View};
 
-use super::claim::Claim;
+use super::initial_versions::InitialVersions;
 use super::other_replica::with_delayed_removals;
 use crate::response::version;
 use crate::transition::client_state::ClientState;
@@ -28,7 +28,7 @@ pub(in crate::transition) const MAX_SURPLUS: usize = 4096;
 pub(in crate::transition) fn reconstruct(
     cx: &Context<'_>,
     client: &dyn ClientState,
-    claim: &Claim,
+    initial_versions: &InitialVersions,
     view: &dyn View,
 ) -> Option<ResourceSet> {
     let known = KnownSets {
@@ -43,23 +43,23 @@ pub(in crate::transition) fn reconstruct(
 
     // These claims describe a whole set.
     let is_named_referrer = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
-    match claim {
-        Claim::Applied(version, rejected) => return known.applied_clusters(version, rejected),
-        Claim::Version(version) if is_cluster(client.resource_type()) => {
+    match initial_versions {
+        InitialVersions::Applied(version, rejected) => return known.applied_clusters(version, rejected),
+        InitialVersions::Version(version) if is_cluster(client.resource_type()) => {
             return known.clusters(version);
         }
-        Claim::Version(version) if !is_named_referrer => return known.find(version),
-        Claim::Unknown if !is_named_referrer => return None,
+        InitialVersions::Version(version) if !is_named_referrer => return known.find(version),
+        InitialVersions::Unknown if !is_named_referrer => return None,
         _ => {}
     }
 
     // The others need a look at each resource.
     let mut resources = Reconstruction::new(client, known.published);
-    match claim {
-        Claim::Version(version) => {
+    match initial_versions {
+        InitialVersions::Version(version) => {
             resources.add_subscribed(&known.find(version).unwrap_or_default())
         }
-        Claim::Unknown => resources.add_subscribed(&ResourceSet::empty()),
+        InitialVersions::Unknown => resources.add_subscribed(&ResourceSet::empty()),
         _ => resources.add_claimed(&known),
     }
     let resources = resources.edit.finish();

@@ -16,7 +16,7 @@ use portolan_core::{
 
 use crate::client::{Delivered, NackedBatches, ResponseNames};
 use crate::subscription::Subscription;
-use crate::transition::{Claim, ClientState, Planner, Status};
+use crate::transition::{InitialVersions, ClientState, Planner, Status};
 use crate::{Event, Nonce, Scope, SessionConfig, Variant};
 
 /// Resources are words such as `r1>c1`: a name, and the names that it refers to. The first letter of a name is its type.
@@ -217,12 +217,12 @@ impl Bed {
             is_paced: false,
             requested: BTreeSet::new(),
         };
-        let claim = if claimed.is_empty() {
-            Claim::Nothing
+        let initial_versions = if claimed.is_empty() {
+            InitialVersions::Nothing
         } else {
-            Claim::Versions
+            InitialVersions::Versions
         };
-        self.planner.add_type(&requested, claim);
+        self.planner.add_type(&requested, initial_versions);
         self.client.push(requested);
         self.client.sort_by_key(|state| state.resource_type.rank());
     }

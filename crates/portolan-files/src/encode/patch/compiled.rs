@@ -42,10 +42,10 @@ struct Field {
     number: u32,
     /// The numbers of the other members of the field's oneof.
     excluded: Vec<u32>,
-    content: Content,
+    content: PatchContent,
 }
 
-enum Content {
+enum PatchContent {
     Scalar(Kind),
     Wrapper(Kind),
     Duration,
@@ -70,7 +70,7 @@ impl Compiled {
                 key: entry.key.to_string(),
                 number: field.number(),
                 excluded: other_members(&field),
-                content: Content::new(field.kind(), &entry.node)?,
+                content: PatchContent::new(field.kind(), &entry.node)?,
             });
         }
         Some(Self { fields })
@@ -116,7 +116,7 @@ impl Compiled {
         for field in &self.fields {
             let start = out.len();
             match &field.content {
-                Content::Scalar(kind) => {
+                PatchContent::Scalar(kind) => {
                     encode_key(field.number, wire_type(kind), out);
                     out.extend_from_slice(match wire_type(kind) {
                         WireType::SixtyFourBit => &[1; 8],
@@ -125,8 +125,8 @@ impl Compiled {
                         _ => &[1],
                     });
                 }
-                Content::Wrapper(_) | Content::Duration => delimit(field.number, start, out),
-                Content::Message(inner) => {
+                PatchContent::Wrapper(_) | PatchContent::Duration => delimit(field.number, start, out),
+                PatchContent::Message(inner) => {
                     inner.encode_sample(out);
                     delimit(field.number, start, out);
                 }
@@ -139,14 +139,14 @@ impl Field {
     fn encode(&self, node: &Node<'_>, out: &mut Vec<u8>) -> Option<()> {
         let start = out.len();
         match &self.content {
-            Content::Scalar(kind) => return encode_scalar(self.number, kind, node, out),
-            Content::Wrapper(kind) => encode_scalar(WRAPPED, kind, node, out)?,
-            Content::Duration => {
+            PatchContent::Scalar(kind) => return encode_scalar(self.number, kind, node, out),
+            PatchContent::Wrapper(kind) => encode_scalar(WRAPPED, kind, node, out)?,
+            PatchContent::Duration => {
                 // The encoded duration omits a part that is zero, so the merge would keep the present one.
                 out.extend(ZERO_DURATION);
                 out.extend(duration(node).ok()?);
             }
-            Content::Message(inner) => inner.encode(node, out)?,
+            PatchContent::Message(inner) => inner.encode(node, out)?,
         }
         delimit(self.number, start, out);
         Some(())
@@ -154,7 +154,7 @@ impl Field {
 
     fn sets_oneof(&self) -> bool {
         let is_member = !self.excluded.is_empty();
-        is_member || matches!(&self.content, Content::Message(inner) if inner.sets_oneof())
+        is_member || matches!(&self.content, PatchContent::Message(inner) if inner.sets_oneof())
     }
 
     /// The arguments describe one field of the message that contains this field.
@@ -163,13 +163,13 @@ impl Field {
             return self.excluded.contains(&number);
         }
         match (&self.content, value.bytes()) {
-            (Content::Message(inner), Some(message)) => inner.conflicts_with(message),
+            (PatchContent::Message(inner), Some(message)) => inner.conflicts_with(message),
             _ => false,
         }
     }
 }
 
-impl Content {
+impl PatchContent {
     fn new(kind: Kind, node: &Node<'_>) -> Option<Self> {
         let Kind::Message(message) = &kind else {
             return Some(Self::Scalar(kind));

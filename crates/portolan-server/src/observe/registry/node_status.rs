@@ -107,13 +107,13 @@ pub struct StreamStatus {
 impl StreamStatus {
     fn of(slot: &Slot) -> Self {
         let mut progress = slot.progress().clone();
-        let standing = slot.info.standing();
-        let settled = standing.and_then(|standing| standing.settled());
-        let group_settlement = if standing.is_some_and(|standing| standing.is_of_part()) {
+        let idle_progress = slot.info.idle_progress();
+        let settled = idle_progress.and_then(|idle_progress| idle_progress.settled());
+        let group_settlement = if idle_progress.is_some_and(|idle_progress| idle_progress.is_of_part()) {
             settled.map(|(_, settlement)| settlement)
         } else {
             if let Some((since, reaching)) = settled {
-                progress.pass_over(since, reaching.generation());
+                progress.skip_to(since, reaching.generation());
             }
             progress.settlement
         };
@@ -197,8 +197,8 @@ impl StreamStatus {
     #[doc(hidden)]
     #[must_use]
     pub fn has_own_numbers(&self) -> bool {
-        let standing = self.info.standing();
-        standing.is_some_and(|standing| standing.is_of_part())
+        let idle_progress = self.info.idle_progress();
+        idle_progress.is_some_and(|idle_progress| idle_progress.is_of_part())
     }
 
     /// The secrets that the client requests in vain although a published resource needs them, and since when there are any.

@@ -108,7 +108,7 @@ impl Revision {
                 .fold(0, usize::wrapping_add),
             settled: slots
                 .iter()
-                .filter_map(|slot| Some(slot.info.standing()?.settled()?.1.generation().get()))
+                .filter_map(|slot| Some(slot.info.idle_progress()?.settled()?.1.generation().get()))
                 .fold(0, u64::wrapping_add),
         }
     }

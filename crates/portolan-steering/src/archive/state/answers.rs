@@ -1,11 +1,11 @@
 //! The ACKs and NACKs of each configuration.
 
 use super::Archive;
-use crate::archive::timeline::Answers;
+use crate::archive::timeline::AckSummary;
 use crate::configuration::{Config, ConfigId};
 
 impl Archive {
-    pub(crate) fn answers_to(&self, config: ConfigId) -> Option<&Answers> {
+    pub(crate) fn answers_to(&self, config: ConfigId) -> Option<&AckSummary> {
         self.answers.iter().find(|known| known.config == config)
     }
 
@@ -64,7 +64,7 @@ impl Archive {
             return;
         }
         self.answers.retain(|known| known.config != model);
-        self.answers.push(Answers {
+        self.answers.push(AckSummary {
             config: model,
             has_ack: was_sent_instead,
             has_nack: false,
@@ -74,7 +74,7 @@ impl Archive {
         });
     }
 
-    fn answers_to_mut(&mut self, config: ConfigId) -> Option<&mut Answers> {
+    fn answers_to_mut(&mut self, config: ConfigId) -> Option<&mut AckSummary> {
         self.answers.iter_mut().find(|known| known.config == config)
     }
 }

@@ -16,7 +16,7 @@ pub(super) mod votes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::offers::arrivals::Arrivals;
+use super::choices::arrivals::Arrivals;
 use super::reports::notices::{Notice, update_notice};
 use super::state::GroupState;
 use crate::configuration::{Config, ConfigId};

@@ -8,7 +8,7 @@ use super::notices::{Notice, update_notice};
 use crate::configuration::ConfigId;
 use crate::decisions::{Phase, Until};
 use crate::group::node_group::Group;
-use crate::group::offers::arrivals;
+use crate::group::choices::arrivals;
 use crate::group::quarantine::searches;
 use crate::group::state::{GroupState, Origin};
 use crate::quarantine::Suspect;

@@ -9,7 +9,7 @@ use crate::archive::Period;
 use crate::configuration::ConfigId;
 use crate::decisions::Until;
 use crate::group::node_group::Group;
-use crate::group::offers::arrivals;
+use crate::group::choices::arrivals;
 use crate::group::state::{GroupState, timeline};
 use crate::group::stream::{Kept, Stream};
 use crate::rollout::Rollout;
@@ -68,7 +68,7 @@ pub struct PlannedStep {
 /// How far a configuration of the history has come.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct Reception {
+pub struct ConfigAckStatus {
     /// The configuration.
     pub id: ConfigId,
     /// The number of later periods in the timeline, if the configuration was ever assigned to all nodes.
@@ -149,7 +149,7 @@ impl Group {
         nodes
     }
 
-    pub(crate) fn receptions(&mut self) -> Vec<Reception> {
+    pub(crate) fn ack_statuses(&mut self) -> Vec<ConfigAckStatus> {
         let state = &mut self.state;
         let mut ids = Vec::from_iter(state.archive.configs().map(|config| config.id));
         // A command must know these configurations even without their content, or it would choose an older one.
@@ -159,14 +159,14 @@ impl Group {
             }
         }
         let periods = timeline::of(&state.archive).into_owned();
-        let mut receptions = Vec::new();
+        let mut ack_statuses = Vec::new();
         for id in ids {
-            receptions.push(Reception {
+            ack_statuses.push(ConfigAckStatus {
                 is_doubtful_base: self.arrivals.is_doubtful_base(id),
-                ..reception(state, id, &periods)
+                ..ack_status(state, id, &periods)
             });
         }
-        receptions
+        ack_statuses
     }
 
     /// A configuration without its quarantined pieces. `None` if it has none.
@@ -209,7 +209,7 @@ fn place(
     })
 }
 
-fn reception(state: &mut GroupState, id: ConfigId, periods: &[Period]) -> Reception {
+fn ack_status(state: &mut GroupState, id: ConfigId, periods: &[Period]) -> ConfigAckStatus {
     let sent_instead = state.sent_instead_of(id);
     let archive = &state.archive;
     // A rollback to the configuration has a period of the one that is sent instead, unless that one has its own entry.
@@ -219,7 +219,7 @@ fn reception(state: &mut GroupState, id: ConfigId, periods: &[Period]) -> Recept
     };
     let mut periods = periods.iter().rev();
     let periods_ago = periods.position(|period| period.config == id || period.config == alias);
-    let mut reception = Reception {
+    let mut ack_status = ConfigAckStatus {
         id,
         periods_ago,
         // Earlier releases stored no answers.
@@ -232,20 +232,20 @@ fn reception(state: &mut GroupState, id: ConfigId, periods: &[Period]) -> Recept
         is_denied: state.decisions().denied.contains(&id),
     };
     if let Some(answers) = archive.answers_to(id) {
-        reception.has_ack = answers.has_ack;
-        reception.has_nack = answers.is_nacked();
-        reception.had_no_nodes = answers.had_no_nodes && !answers.has_ack && !answers.has_nack;
+        ack_status.has_ack = answers.has_ack;
+        ack_status.has_nack = answers.is_nacked();
+        ack_status.had_no_nodes = answers.had_no_nodes && !answers.has_ack && !answers.has_nack;
     }
     for served in state.decisions().history.served() {
         if served.config == id {
-            reception.is_in_record = true;
-            reception.has_ack |= served.has_ack;
-            reception.has_nack |= served.has_nack;
+            ack_status.is_in_record = true;
+            ack_status.has_ack |= served.has_ack;
+            ack_status.has_nack |= served.has_nack;
             // The rollout has passed on other replicas, so the silence of the own nodes does not count against it.
-            reception.had_no_nodes = !reception.has_ack && !reception.has_nack;
+            ack_status.had_no_nodes = !ack_status.has_ack && !ack_status.has_nack;
         }
     }
-    reception
+    ack_status
 }
 
 impl PlannedStep {

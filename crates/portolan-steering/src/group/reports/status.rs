@@ -79,12 +79,12 @@ impl Group {
             overtaken: rollout.overtaken().collect(),
         };
         if let Some(judge) = self.rollout.judge() {
-            let outlook = judge.outlook(&state.settings.clock);
+            let step_status = judge.step_status(&state.settings.clock);
             status.acked = judge.total.acked;
             status.nacked = judge.total.nacked.len();
             status.waiting = judge.total.waiting;
-            status.soak_ends = outlook.soak_ends;
-            status.waits_for = outlook.waits_for;
+            status.soak_ends = step_status.soak_ends;
+            status.waits_for = step_status.waits_for;
         }
         let view = state.fleet.view();
         if !self.shares_rollout(&view) {

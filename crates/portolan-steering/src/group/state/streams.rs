@@ -37,7 +37,7 @@ impl Streams {
 
     /// Whether a stream has got a snapshot. A stream that waits for the first model cannot have tried an earlier one.
     pub(in crate::group) fn has_nodes(&self) -> bool {
-        self.iter().any(|stream| stream.offered.is_some())
+        self.iter().any(|stream| stream.chosen.is_some())
     }
 
     /// The number of distinct voters. The count stops at `limit`, so it is cheap in a large group.

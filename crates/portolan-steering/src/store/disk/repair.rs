@@ -18,7 +18,7 @@ use super::statements::Statements;
 use super::{contents, log, salvage, schema};
 use crate::archive::{Reduced, without_lost_contents};
 
-type Fault = Box<dyn Error + Send + Sync>;
+type RepairFault = Box<dyn Error + Send + Sync>;
 
 /// Damage that a start has found.
 #[derive(Debug)]
@@ -121,7 +121,7 @@ fn discard(copy: &Path) {
     }
 }
 
-fn remove_damage(path: &Path, extent: Extent) -> Result<Remains, Fault> {
+fn remove_damage(path: &Path, extent: Extent) -> Result<Remains, RepairFault> {
     let mut file = schema::connect_leniently(path)?;
     let result = match extent {
         Extent::Rows => remove_damaged_rows(&mut file),
@@ -133,7 +133,7 @@ fn remove_damage(path: &Path, extent: Extent) -> Result<Remains, Fault> {
 }
 
 /// Builds a database from the readable rows in memory, and replaces all pages of the file by it.
-fn rebuild(file: &mut Connection) -> Result<Remains, Fault> {
+fn rebuild(file: &mut Connection) -> Result<Remains, RepairFault> {
     let mut rebuilt = Connection::open_in_memory()?;
     // A file with a write-ahead log cannot change the size of its pages.
     let page_size = schema::number(file, "PRAGMA page_size")?;
@@ -159,7 +159,7 @@ fn rebuild(file: &mut Connection) -> Result<Remains, Fault> {
     }
 }
 
-fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, Fault> {
+fn remove_damaged_rows(connection: &mut Connection) -> Result<Remains, RepairFault> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let scan = contents::scan(&transaction)?;
     for row in &scan.damaged_rows {

@@ -13,7 +13,7 @@ const TABLES: [&str; 4] = ["archives", "logs", "decisions", "contents"];
 const MAX_GAPS: usize = 10_000;
 
 /// The end of a query.
-struct Scan {
+struct QueryEnd {
     last_row: Option<i64>,
     has_met_damage: bool,
 }
@@ -94,8 +94,8 @@ fn copy_rows(
     query: &mut Statement<'_>,
     start: i64,
     insert: &mut Statement<'_>,
-) -> rusqlite::Result<Scan> {
-    let mut scan = Scan {
+) -> rusqlite::Result<QueryEnd> {
+    let mut scan = QueryEnd {
         last_row: None,
         has_met_damage: false,
     };

@@ -62,7 +62,7 @@ struct Unaffected {
     through: u64,
 }
 
-impl Standing for Unaffected {
+impl IdleProgress for Unaffected {
     fn settled(&self) -> Option<(Generation, Settlement)> {
         let through = Settlement::new(generation(self.through), false);
         Some((generation(self.settled), through))
@@ -70,7 +70,7 @@ impl Standing for Unaffected {
 }
 
 fn set_unaffected(tracker: &Tracker, settled: u64, through: u64) {
-    let unaffected: Arc<dyn Standing> = Arc::new(Unaffected { settled, through });
+    let unaffected: Arc<dyn IdleProgress> = Arc::new(Unaffected { settled, through });
     tracker.woken_selectively(&"g", VIEW, &unaffected);
 }
 

@@ -1,6 +1,6 @@
 //! The rules for a cluster that a gRPC client requests.
 
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use super::filters::{Side, is_typed_struct};
 use super::listeners::is_same_stream;
 use super::tls;
@@ -73,7 +73,7 @@ pub(super) fn check(config: Body<'_>, faults: &mut Faults) {
 }
 
 /// gRFC A27 and A37.
-fn check_discovery(config: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_discovery(config: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     const REMEDY: &str =
         "use eds_cluster with an assignment, grpc_aggregate_cluster, or the type LOGICAL_DNS";
     let reports = config.message(cluster::LOAD_REPORTS);
@@ -113,7 +113,7 @@ fn check_discovery(config: Body<'_>, place: Place<'_>, faults: &mut Faults) {
 }
 
 /// gRFC A42. Only the C core lacks `LEAST_REQUEST`.
-fn check_lb_policy(config: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_lb_policy(config: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     let (policy, remedy) = match config.number(cluster::LB_POLICY) {
         RANDOM => ("RANDOM", "use the default, ROUND_ROBIN"),
         MAGLEV => ("MAGLEV", "use RING_HASH, as with_ring_hash does"),
@@ -135,7 +135,7 @@ fn check_lb_policy(config: Body<'_>, place: Place<'_>, faults: &mut Faults) {
 }
 
 /// gRPC takes the first policy that it has. A `TypedStruct` can name one that the application has registered.
-fn check_balancers(list: Body<'_>, levels_left: usize, place: Place<'_>, faults: &mut Faults) {
+fn check_balancers(list: Body<'_>, levels_left: usize, place: MessagePath<'_>, faults: &mut Faults) {
     let Some(levels_left) = levels_left.checked_sub(1) else {
         return;
     };
@@ -183,7 +183,7 @@ fn other_hash() -> Fault {
 }
 
 /// gRPC has only the two algorithms of gRFC A50.
-fn check_outliers(detection: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_outliers(detection: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     let for_grpc = [
         outliers::ENFORCES_RATE,
         outliers::RATE_HOSTS,

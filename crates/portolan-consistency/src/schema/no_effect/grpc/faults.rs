@@ -3,10 +3,10 @@
 use std::fmt;
 
 use crate::schema::no_effect::fault::Fault;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The path from a resource to a message, with a final dot unless it is empty. Only a fault pays for its text.
-pub(super) type Place<'a> = fmt::Arguments<'a>;
+pub(super) type MessagePath<'a> = fmt::Arguments<'a>;
 
 /// Faults with the paths to their fields.
 #[derive(Clone, Debug, Default)]
@@ -18,16 +18,16 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn add(&mut self, place: Place<'_>, field: &str, fault: Fault) {
+    pub(super) fn add(&mut self, place: MessagePath<'_>, field: &str, fault: Fault) {
         self.always.push((format!("{place}{field}"), fault));
     }
 
-    pub(super) fn add_ignored(&mut self, place: Place<'_>, field: &str, fault: Fault) {
+    pub(super) fn add_ignored(&mut self, place: MessagePath<'_>, field: &str, fault: Fault) {
         self.without_envoy.push((format!("{place}{field}"), fault));
     }
 
     /// Adds a field for which gRPC NACKs the resource.
-    pub(super) fn add_unsupported(&mut self, place: Place<'_>, field: Field, remedy: &'static str) {
+    pub(super) fn add_unsupported(&mut self, place: MessagePath<'_>, field: NamedField, remedy: &'static str) {
         let fault = Fault::new("gRPC does not support this field, and NACKs it", remedy);
         self.add(place, field.0, fault);
     }
@@ -35,9 +35,9 @@ impl Faults {
     /// Adds those of these unsupported fields that a message has.
     pub(super) fn add_each_present(
         &mut self,
-        place: Place<'_>,
+        place: MessagePath<'_>,
         message: Body<'_>,
-        fields: &[Field],
+        fields: &[NamedField],
         remedy: &'static str,
     ) {
         for &field in fields {
@@ -48,7 +48,7 @@ impl Faults {
     }
 
     /// Adds the faults of a virtual host, with its name.
-    pub(super) fn add_of_host(&mut self, place: Place<'_>, part: &Self, host: &str) {
+    pub(super) fn add_of_host(&mut self, place: MessagePath<'_>, part: &Self, host: &str) {
         let moved = |(path, fault): &(String, Fault)| {
             (format!("{place}{path}"), fault.clone().in_host(host))
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use portolan_core::internal::text::cut_chars;
 
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use super::rbac;
 use crate::schema::grpc_fields::{ON_BOTH_SIDES, ONLY_ON_CLIENTS, ONLY_ON_SERVERS};
 use crate::schema::no_effect::fault::{Fault, MAX_NAME};
@@ -12,7 +12,7 @@ use crate::schema::no_effect::fields::{
     entry, http_filter, manager, rbac_filter, rbac_override, typed_struct, wrapper,
 };
 use crate::schema::no_effect::filters::package_of;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
@@ -20,7 +20,7 @@ pub(super) enum Side {
     Server,
 }
 
-pub(super) fn check_filters(config: Body<'_>, side: Side, place: Place<'_>, faults: &mut Faults) {
+pub(super) fn check_filters(config: Body<'_>, side: Side, place: MessagePath<'_>, faults: &mut Faults) {
     if !config.has(manager::FILTERS) {
         let fault = Fault::new(
             "is empty, which gRPC NACKs",
@@ -67,7 +67,7 @@ pub(super) fn check_filters(config: Body<'_>, side: Side, place: Place<'_>, faul
 }
 
 /// gRPC parses the overrides of all filters that it has on either side.
-pub(super) fn check_overrides(owner: Body<'_>, map: Field, place: Place<'_>, faults: &mut Faults) {
+pub(super) fn check_overrides(owner: Body<'_>, map: NamedField, place: MessagePath<'_>, faults: &mut Faults) {
     for pair in owner.all(map) {
         let key = cut_chars(pair.text(entry::KEY), MAX_NAME);
         let (typed, is_optional, wrapper_step) = match pair.any(entry::VALUE) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use portolan_core::Name;
 use portolan_core::internal::text::cut_chars;
 
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use super::filters::check_overrides;
 use crate::schema::no_effect::fault::{Fault, MAX_NAME};
 use crate::schema::no_effect::fields::{
@@ -14,7 +14,7 @@ use crate::schema::no_effect::fields::{
 };
 use crate::schema::no_effect::matches::regex_fits_no_path;
 use crate::schema::no_effect::value_tests::VALUE_TESTS;
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 
 /// The conditions on which gRPC retries (gRFC A44).
 const STATUS_CODES: [&str; 5] = [
@@ -109,7 +109,7 @@ impl Host {
     /// Adds the faults for these readers. The host is element `at` of the route configuration at `place`.
     pub(super) fn report(
         &self,
-        place: Place<'_>,
+        place: MessagePath<'_>,
         at: usize,
         readers: Readers,
         faults: &mut Faults,
@@ -139,7 +139,7 @@ impl Host {
         }
     }
 
-    fn read_route(&mut self, rule: Body<'_>, place: Place<'_>) -> Use {
+    fn read_route(&mut self, rule: Body<'_>, place: MessagePath<'_>) -> Use {
         let conditions = rule.message(route::MATCH).unwrap_or(Body::EMPTY).indexed();
         if conditions.has(route_match::PARAMETERS) {
             let fault = Fault::new(
@@ -195,7 +195,7 @@ impl Host {
         }
     }
 
-    fn check_match(&mut self, conditions: Body<'_>, place: Place<'_>) {
+    fn check_match(&mut self, conditions: Body<'_>, place: MessagePath<'_>) {
         self.nacked.add_each_present(
             place,
             conditions,
@@ -215,7 +215,7 @@ impl Host {
     }
 
     /// A client matches routes with the metadata of a call, which has no pseudo-headers yet.
-    fn tests_hidden_header(&mut self, conditions: Body<'_>, place: Place<'_>) -> bool {
+    fn tests_hidden_header(&mut self, conditions: Body<'_>, place: MessagePath<'_>) -> bool {
         for (at, test) in conditions.all(route_match::HEADERS).enumerate() {
             let name = test.text(header_test::NAME);
             if matches!(name, ":method" | ":authority") && !test.has(header_test::PRESENT) {
@@ -232,7 +232,7 @@ impl Host {
         false
     }
 
-    fn read_targets(&mut self, forwarding: Body<'_>, place: Place<'_>) {
+    fn read_targets(&mut self, forwarding: Body<'_>, place: MessagePath<'_>) {
         if let Some(policy) = forwarding.message(action::RETRIES) {
             self.check_retry_count(policy, format_args!("{place}retry_policy."));
         }
@@ -253,7 +253,7 @@ impl Host {
         }
     }
 
-    fn check_ignored_settings(&mut self, forwarding: Body<'_>, place: Place<'_>) {
+    fn check_ignored_settings(&mut self, forwarding: Body<'_>, place: MessagePath<'_>) {
         if let Some(policy) = forwarding.message(action::RETRIES) {
             self.check_retry_conditions(policy, format_args!("{place}retry_policy."));
         }
@@ -271,7 +271,7 @@ impl Host {
         }
     }
 
-    fn check_retry_count(&mut self, policy: Body<'_>, place: Place<'_>) {
+    fn check_retry_count(&mut self, policy: Body<'_>, place: MessagePath<'_>) {
         if policy.wrapped(route_retries::COUNT) == Some(0) {
             let fault = Fault::new(
                 "is 0, which gRPC NACKs",
@@ -281,7 +281,7 @@ impl Host {
         }
     }
 
-    fn check_retry_conditions(&mut self, policy: Body<'_>, place: Place<'_>) {
+    fn check_retry_conditions(&mut self, policy: Body<'_>, place: MessagePath<'_>) {
         let conditions = policy.text(route_retries::RETRY_ON);
         let mut words = conditions.split(',').map(str::trim_ascii);
         if conditions.is_empty() || words.any(|word| STATUS_CODES.contains(&word)) {
@@ -298,13 +298,13 @@ impl Host {
 }
 
 /// `cluster_specifier_plugin` is absent here, because gRPC has a plugin for route lookups.
-fn unsupported_target(forwarding: Body<'_>) -> Option<Field> {
+fn unsupported_target(forwarding: Body<'_>) -> Option<NamedField> {
     let fields = [action::CLUSTER_HEADER, action::INLINE_PLUGIN];
     fields.into_iter().find(|field| forwarding.has(*field))
 }
 
 /// The field and its value, if no path of the form `/service/method` matches it.
-fn path_of_no_method(conditions: Body<'_>) -> Option<(Field, &str)> {
+fn path_of_no_method(conditions: Body<'_>) -> Option<(NamedField, &str)> {
     if let Some(matcher) = conditions.message(route_match::REGEX) {
         let pattern = matcher.text(regex::PATTERN);
         return regex_fits_no_path(pattern).then_some((route_match::REGEX, pattern));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portolan_core::well_known::LISTENER;
 use portolan_core::{Name, Resource};
 
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use super::filters::{Side, check_filters};
 use super::tables::{Client, check_inline_of_client, check_inline_of_server};
 use super::tls;
@@ -64,7 +64,7 @@ impl GrpcListener {
         })
     }
 
-    fn read_client(&mut self, name: &str, http: Body<'_>, place: Place<'_>) {
+    fn read_client(&mut self, name: &str, http: Body<'_>, place: MessagePath<'_>) {
         self.read_manager(http, Side::Client, place);
         let options = http.message(manager::OPTIONS).unwrap_or(Body::EMPTY);
         let has_deadline = options.duration(http_options::STREAM_DURATION).unwrap_or(0) > 0;
@@ -136,7 +136,7 @@ impl GrpcListener {
             .add(format_args!(""), listener::ADDRESS.0, fault);
     }
 
-    fn read_chain(&mut self, filter_chain: Body<'_>, place: Place<'_>) {
+    fn read_chain(&mut self, filter_chain: Body<'_>, place: MessagePath<'_>) {
         for (at, filter) in filter_chain.all(chain::FILTERS).enumerate() {
             if let Some((manager::TYPE, http)) = filter.any(network_filter::CONFIG) {
                 self.read_manager(
@@ -163,7 +163,7 @@ impl GrpcListener {
         }
     }
 
-    fn read_manager(&mut self, http: Body<'_>, side: Side, place: Place<'_>) {
+    fn read_manager(&mut self, http: Body<'_>, side: Side, place: MessagePath<'_>) {
         let faults = &mut self.faults;
         check_filters(http, side, place, faults);
         let direct_peer = "remove it, and do not call with_trusted_hops; gRPC takes the address of the connection's peer";

@@ -2,22 +2,22 @@
 
 use portolan_core::internal::text::cut_chars;
 
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use crate::schema::no_effect::fault::{Fault, MAX_NAME};
 use crate::schema::no_effect::fields::{
     entry, header_test, permission, permissions, principal, principals, rbac_filter, rbac_policy,
     rbac_rules,
 };
-use crate::schema::structure::{Body, Field};
+use crate::schema::structure::{Body, NamedField};
 use crate::schema::walk::MAX_DEPTH;
 
 /// The fields of a `Permission` or a `Principal` that lead to a test of a header.
 struct Grammar {
-    in_policy: Field,
-    sets: [Field; 2],
-    in_set: Field,
-    negation: Field,
-    header: Field,
+    in_policy: NamedField,
+    sets: [NamedField; 2],
+    in_set: NamedField,
+    negation: NamedField,
+    header: NamedField,
 }
 
 const GRAMMARS: [Grammar; 2] = [
@@ -38,7 +38,7 @@ const GRAMMARS: [Grammar; 2] = [
 ];
 
 /// gRPC does not read the shadow rules.
-pub(super) fn check(filter: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+pub(super) fn check(filter: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     let rules = filter.message(rbac_filter::RULES).unwrap_or(Body::EMPTY);
     for pair in rules.all(rbac_rules::POLICIES) {
         let name = cut_chars(pair.text(entry::KEY), MAX_NAME);
@@ -51,7 +51,7 @@ pub(super) fn check(filter: Body<'_>, place: Place<'_>, faults: &mut Faults) {
     }
 }
 
-fn check_policy(policy: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_policy(policy: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     faults.add_each_present(
         place,
         policy,

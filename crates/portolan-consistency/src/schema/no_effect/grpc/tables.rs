@@ -9,7 +9,7 @@ use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource};
 
 use super::Update;
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use super::hosts::{Host, Readers};
 use super::reach::Reach;
 use crate::Checks;
@@ -189,7 +189,7 @@ impl Table {
 pub(super) fn check_inline_of_client(
     configuration: Body<'_>,
     client: &Client,
-    place: Place<'_>,
+    place: MessagePath<'_>,
     faults: &mut Faults,
 ) -> Vec<Name> {
     let hosts = inline_hosts(configuration);
@@ -211,7 +211,7 @@ pub(super) fn check_inline_of_client(
 /// Judges the routes inside the listener of a server.
 pub(super) fn check_inline_of_server(
     configuration: Body<'_>,
-    place: Place<'_>,
+    place: MessagePath<'_>,
     faults: &mut Faults,
 ) {
     let hosts = inline_hosts(configuration);
@@ -321,7 +321,7 @@ fn is_chosen(host: &Arc<Host>, at: usize, hosts: &[Arc<Host>], choices: &[Choice
 }
 
 /// A server fails a call whose route has another action (gRFC A36).
-fn check_answers(hosts: &[Arc<Host>], place: Place<'_>, faults: &mut Faults) {
+fn check_answers(hosts: &[Arc<Host>], place: MessagePath<'_>, faults: &mut Faults) {
     if hosts.iter().any(|host| host.answers) {
         return;
     }

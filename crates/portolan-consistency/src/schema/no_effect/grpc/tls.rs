@@ -1,6 +1,6 @@
 //! The rules for the transport socket of a cluster or a server (gRFC A29, A82 and A86).
 
-use super::faults::{Faults, Place};
+use super::faults::{Faults, MessagePath};
 use super::filters::Side;
 use crate::schema::no_effect::fault::Fault;
 use crate::schema::no_effect::fields::{
@@ -11,7 +11,7 @@ use crate::schema::structure::Body;
 /// grpc-go and grpc-java compare the name, and not only the type.
 const TLS_NAME: &str = "envoy.transport_sockets.tls";
 
-pub(super) fn check_socket(socket: Body<'_>, side: Side, place: Place<'_>, faults: &mut Faults) {
+pub(super) fn check_socket(socket: Body<'_>, side: Side, place: MessagePath<'_>, faults: &mut Faults) {
     let (Side::Client, Some((proxy_socket::TYPE, proxy))) =
         (side, socket.any(transport_socket::CONFIG))
     else {
@@ -27,7 +27,7 @@ pub(super) fn check_socket(socket: Body<'_>, side: Side, place: Place<'_>, fault
     }
 }
 
-fn check_tls_socket(socket: Body<'_>, side: Side, place: Place<'_>, faults: &mut Faults) {
+fn check_tls_socket(socket: Body<'_>, side: Side, place: MessagePath<'_>, faults: &mut Faults) {
     match (side, socket.any(transport_socket::CONFIG)) {
         (Side::Client, Some((client_tls::TYPE, context))) => check_client(
             context.message(client_tls::COMMON).unwrap_or(Body::EMPTY),
@@ -59,7 +59,7 @@ fn check_tls_socket(socket: Body<'_>, side: Side, place: Place<'_>, faults: &mut
     }
 }
 
-fn check_client(common: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_client(common: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     const REMEDY: &str = "name a certificate provider of the client's bootstrap in ca_certificate_provider_instance and tls_certificate_provider_instance, as grpc_upstream_tls does";
     check_common(common, place, faults);
     let (step, context) = validation_context(common);
@@ -93,7 +93,7 @@ fn check_client(common: Body<'_>, place: Place<'_>, faults: &mut Faults) {
     }
 }
 
-fn check_server(context: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_server(context: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     let common = context.message(server_tls::COMMON).unwrap_or(Body::EMPTY);
     check_common_of_server(common, format_args!("{place}common_tls_context."), faults);
     if context.wrapped(server_tls::REQUIRES_SNI).unwrap_or(0) != 0 {
@@ -115,7 +115,7 @@ fn check_server(context: Body<'_>, place: Place<'_>, faults: &mut Faults) {
     }
 }
 
-fn check_common_of_server(common: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_common_of_server(common: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     const BY_RBAC: &str = "remove the names, and admit the clients with the HTTP filter rbac and the principal authenticated";
     check_common(common, place, faults);
     if !has_own_provider(common) {
@@ -147,7 +147,7 @@ fn check_common_of_server(common: Body<'_>, place: Place<'_>, faults: &mut Fault
 }
 
 /// gRPC NACKs these fields, because it would be less secure than configured without them.
-fn check_common(common: Body<'_>, place: Place<'_>, faults: &mut Faults) {
+fn check_common(common: Body<'_>, place: MessagePath<'_>, faults: &mut Faults) {
     let settings = [common_tls::PARAMETERS, common_tls::HANDSHAKER];
     let remedy = "remove it; gRPC chooses the versions and ciphers itself";
     faults.add_each_present(place, common, &settings, remedy);

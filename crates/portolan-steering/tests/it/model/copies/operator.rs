@@ -63,8 +63,8 @@ impl World {
         if status.rollback.is_some() || status.rollout.is_some() {
             return Some(status.served).filter(|id| self.judge.versions.contains_key(id));
         }
-        let receptions = self.steering(site).receptions(GROUP);
-        let previous = receptions.iter().find(|past| past.periods_ago == Some(1));
+        let ack_statuses = self.steering(site).ack_statuses(GROUP);
+        let previous = ack_statuses.iter().find(|past| past.periods_ago == Some(1));
         let previous = previous.map(|past| past.id);
         if let [.., (expected, _), (served, _)] = self.judge.served[..]
             && served == status.served

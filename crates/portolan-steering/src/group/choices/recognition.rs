@@ -23,7 +23,7 @@ pub(crate) enum Recognized {
 }
 
 /// A configuration that the client may have.
-struct Candidate {
+struct CandidateConfig {
     id: ConfigId,
     snapshot: Snapshot,
     /// Whether each claim so far fits.
@@ -99,7 +99,7 @@ fn has_only_leftovers(claim: &Claim, url: &TypeUrl, set: &ResourceSet) -> bool {
 
 /// The served configuration, and then the others from the newest to the oldest, as this stream would get them. The list ends with
 /// the first exact match, because no later configuration can fit better, and after a restart it would have to be decoded.
-fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<Candidate>> {
+fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<CandidateConfig>> {
     let decisions = state.decisions();
     let mut configs = vec![state.served()?];
     configs.extend(state.archive.history.iter().rev().map(|config| config.id));
@@ -109,7 +109,7 @@ fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<Candidate>> {
     configs.extend(decisions.base());
 
     let has_quarantine = state.has_quarantine();
-    let mut candidates = Vec::<Candidate>::new();
+    let mut candidates = Vec::<CandidateConfig>::new();
     for config in configs {
         if candidates.iter().any(|known| known.id == config) {
             continue;
@@ -125,7 +125,7 @@ fn candidates(state: &mut GroupState, id: u64) -> Option<Vec<Candidate>> {
         let is_exact_match = state.streams.get(id)?.claims.iter().all(|(url, claim)| {
             matches!(claim, Claim::Set(_)) && claim.is_all_of(&set_of(&snapshot, url))
         });
-        candidates.push(Candidate {
+        candidates.push(CandidateConfig {
             id: config,
             snapshot,
             fits: true,

@@ -90,7 +90,7 @@ impl Arrivals {
         }
         self.needs_pass |= self.catch_up.must_examine(stream);
         if let Some(rollout) = state.archive.ledger.decisions().rollout() {
-            let is_new_node = stream.offered.is_none() && !stream.is_resumed;
+            let is_new_node = stream.chosen.is_none() && !stream.is_resumed;
             if is_new_node {
                 stream.kept = self.catch_up.config_for_new_node().map(Kept::Config);
             }

@@ -17,7 +17,7 @@ const MAX_REPEATS: usize = 16;
 /// a NACK does not concern the resources in the response. So before a response lacks a resource, the server sends the ACKed
 /// ones alone until the client ACKs them.
 #[derive(Debug, Default)]
-pub(crate) struct Substitutes {
+pub(crate) struct LastAcked {
     /// `None` if the client has not ACKed any response on this stream.
     acked: Option<Selection>,
     /// Resources that the client NACKed, of which it never ACKed a version. No response has lacked them since.
@@ -39,7 +39,7 @@ pub(crate) enum NackCause {
     Lacking,
 }
 
-impl Substitutes {
+impl LastAcked {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Resource> {
         self.acked.iter().flat_map(Selection::iter)
     }
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn only_resources_that_were_never_acked_can_be_invalid() {
-        let mut last = Substitutes::default();
+        let mut last = LastAcked::default();
         last.acked(secrets(&[("a", b"1"), ("b", b"1")]));
         let cause = last.nacked(&secrets(&[("a", b"2"), ("b", b"1")]), 2);
         assert_eq!(invalid(cause), ["a".into()]);
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_new_resource_that_was_nacked_is_missing_from_the_next_response() {
-        let mut last = Substitutes::default();
+        let mut last = LastAcked::default();
         last.acked(secrets(&[("a", b"1")]));
         let cause = last.nacked(&secrets(&[("a", b"1"), ("b", b"1")]), 2);
         assert_eq!(invalid(cause), ["b".into()]);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     /// How often a client NACKs this response until it counts as invalid, if the client subscribes to so many names.
-    fn repeats(last: &mut Substitutes, response: &Selection, subscribed: usize) -> usize {
+    fn repeats(last: &mut LastAcked, response: &Selection, subscribed: usize) -> usize {
         let nacks = core::iter::repeat_with(|| last.nacked(response, subscribed));
         let missing = |cause: &NackCause| matches!(cause, NackCause::Missing(_));
         nacks.take_while(missing).count()
@@ -157,17 +157,17 @@ mod tests {
     fn a_first_response_is_repeated_for_each_watch_of_a_missing_resource() {
         let first = secrets(&[("a", b"1")]);
         for (subscribed, expected) in [(1, 0), (2, PER_MISSING), (3, 2 * PER_MISSING)] {
-            let mut last = Substitutes::default();
+            let mut last = LastAcked::default();
             assert_eq!(repeats(&mut last, &first, subscribed), expected);
             assert_eq!(invalid(last.nacked(&first, subscribed)), ["a".into()]);
         }
-        let many = repeats(&mut Substitutes::default(), &first, 1_000);
+        let many = repeats(&mut LastAcked::default(), &first, 1_000);
         assert_eq!(many, MAX_REPEATS);
     }
 
     #[test]
     fn a_response_is_not_repeated_once_the_client_acked_one_on_the_stream() {
-        let mut last = Substitutes::default();
+        let mut last = LastAcked::default();
         last.acked(secrets(&[("a", b"1")]));
         assert_eq!(repeats(&mut last, &secrets(&[("a", b"2")]), 2), 0);
     }

@@ -29,9 +29,9 @@ pub(crate) struct Configs {
 }
 
 impl Waking {
-    /// Whether the cache wakes a stream if this offer affects it. The stream loaded the cache's snapshot in `epoch`.
-    pub(crate) fn is_left_to_cache(&self, epoch: Option<u64>, offer: &Snapshot) -> bool {
-        epoch == Some(self.epoch) && self.cached == Some(offer.id())
+    /// Whether the cache wakes a stream if this choice affects it. The stream loaded the cache's snapshot in `epoch`.
+    pub(crate) fn is_left_to_cache(&self, epoch: Option<u64>, choice: &Snapshot) -> bool {
+        epoch == Some(self.epoch) && self.cached == Some(choice.id())
     }
 
     /// Notes the next snapshot of the cache. Returns whether a new epoch starts.

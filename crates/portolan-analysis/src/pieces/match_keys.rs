@@ -3,7 +3,7 @@
 //! Envoy narrows the chains of a listener by destination, then by server name, then by the other matchers, and never goes back
 //! (`FilterChainManagerImpl::findFilterChain`). A virtual host is the special case with only a name.
 //!
-//! For example, the hosts `a.example`, `*.example` and `*` make three claims. `select` gives `b.example` to the second one.
+//! For example, the hosts `a.example`, `*.example` and `*` make three match keys. `select` gives `b.example` to the second one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::references::schema::chain_match::TRANSPORT_PROTOCOL;
 use crate::references::schema::{DEFAULT_CHAIN, DOMAINS};
 use crate::wire;
 
-/// With more combinations of a prefix and a suffix wildcard than this, a resource whose claims change waits as a whole.
+/// With more combinations of a prefix and a suffix wildcard than this, a resource whose match keys change waits as a whole.
 const MAX_PAIRS: usize = 10_000;
 
 /// Limits the combinations of one filter chain. A chain with more can collide with another one unnoticed.
@@ -29,7 +29,7 @@ pub(super) const DEFAULT_DETAIL: &[u8] = &[0xff];
 /// Matches each name by itself, and any non-empty text at the start or the end of a pattern.
 const WILDCARD: &[u8] = b"*";
 
-/// The `detail` of a claim without other matchers.
+/// The `detail` of a match key without other matchers.
 const NO_DETAIL: &[u8] = b"";
 
 /// Replaces the wildcard in a sample name. No valid name contains this byte, so the sample equals no exact name.
@@ -38,9 +38,9 @@ const UNCLAIMED_TEXT: &[u8] = b"\0";
 /// The limit on combinations at which each list of a chain counts as a single value.
 const WHOLE_LISTS: usize = 0;
 
-/// The requests that a member selects, unless another claim is more specific. A claim with two owners is invalid.
+/// The requests that a member selects, unless another match key is more specific. A match key with two owners is invalid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Claim {
+pub struct MatchKey {
     pub(super) destination: Destination,
     /// A domain or a server name in lower case. `*` for a chain without server names.
     pub(super) name: Vec<u8>,
@@ -55,24 +55,24 @@ pub(super) struct Destination {
     pub(super) ranges: Vec<u8>,
 }
 
-/// The owners of one name by the details of their claims.
+/// The owners of one name by the details of their match keys.
 pub(super) type Bucket = BTreeMap<Vec<u8>, BTreeSet<Piece>>;
 
 /// The result of matching the name of a request.
 pub(super) struct Selection<'a> {
     /// The name or wildcard that matches best.
     pub(super) name: Option<&'a [u8]>,
-    /// The claims among which the other matchers choose.
+    /// The match keys among which the other matchers choose.
     pub(super) bucket: Bucket,
 }
 
-/// The claims of the members of one resource.
+/// The match keys of the members of one resource.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Claims(BTreeMap<Destination, BTreeMap<Vec<u8>, Bucket>>);
+pub(super) struct MatchKeys(BTreeMap<Destination, BTreeMap<Vec<u8>, Bucket>>);
 
 impl Pieces<'_> {
-    /// The claims of the members of a resource, without placeholders.
-    pub(super) fn claims(&self, side: usize, resource: &Piece) -> Claims {
+    /// The match keys of the members of a resource, without placeholders.
+    pub(super) fn match_keys(&self, side: usize, resource: &Piece) -> MatchKeys {
         self.claims_if(side, resource, |name| !self.is_placeholder(name))
     }
 
@@ -81,7 +81,7 @@ impl Pieces<'_> {
         side: usize,
         resource: &Piece,
         counts: impl Fn(&str) -> bool,
-    ) -> Claims {
+    ) -> MatchKeys {
         let versions = self.divided(resource);
         let inline = versions[side].members.keys().filter(|name| counts(name));
         let mut owners: Vec<_> = inline.map(|name| resource.with_member(name)).collect();
@@ -90,18 +90,18 @@ impl Pieces<'_> {
             let discovered = self.selected(side, &VIRTUAL_HOST, &format!("{}/", resource.name));
             owners.extend(discovered.into_iter().map(Piece::of));
         }
-        let mut claims = Claims::default();
+        let mut match_keys = MatchKeys::default();
         for owner in &owners {
-            let own = self.claims_of(side, owner);
-            for claim in &own {
-                claims.add(claim, owner);
+            let own = self.match_keys_of(side, owner);
+            for match_key in &own {
+                match_keys.add(match_key, owner);
             }
         }
-        claims
+        match_keys
     }
 
-    /// The claims of a member, which can be a discovered virtual host.
-    pub(super) fn claims_of(&self, side: usize, piece: &Piece) -> Vec<Claim> {
+    /// The match keys of a member, which can be a discovered virtual host.
+    pub(super) fn match_keys_of(&self, side: usize, piece: &Piece) -> Vec<MatchKey> {
         let Some(name) = &piece.member else {
             let host = self.resource(side, piece);
             return host.map(|host| of_host(&host.body())).unwrap_or_default();
@@ -126,8 +126,8 @@ impl Pieces<'_> {
     }
 }
 
-impl Claim {
-    /// Whether clients accept a placeholder with this claim. The claim itself can be the mistake of its owner.
+impl MatchKey {
+    /// Whether clients accept a placeholder with this match key. The match key itself can be the mistake of its owner.
     pub(super) fn is_valid_in(&self, owner: &Piece) -> bool {
         if self.name == WILDCARD {
             return self.detail != DEFAULT_DETAIL;
@@ -147,7 +147,7 @@ impl Claim {
     }
 }
 
-impl Claims {
+impl MatchKeys {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -160,51 +160,51 @@ impl Claims {
         self.0.keys().any(|other| other != destination)
     }
 
-    pub(super) fn add(&mut self, claim: &Claim, owner: &Piece) {
-        let names = self.0.entry(claim.destination.clone()).or_default();
-        let bucket = names.entry(claim.name.clone()).or_default();
-        let owners = bucket.entry(claim.detail.clone()).or_default();
+    pub(super) fn add(&mut self, match_key: &MatchKey, owner: &Piece) {
+        let names = self.0.entry(match_key.destination.clone()).or_default();
+        let bucket = names.entry(match_key.name.clone()).or_default();
+        let owners = bucket.entry(match_key.detail.clone()).or_default();
         owners.insert(owner.clone());
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Claim, &BTreeSet<Piece>)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (MatchKey, &BTreeSet<Piece>)> {
         let names = self.0.iter();
         let names = names
             .flat_map(|(destination, names)| names.iter().map(move |entry| (destination, entry)));
         names.flat_map(|(destination, (name, bucket))| {
             bucket.iter().map(|(detail, owners)| {
-                let claim = Claim {
+                let match_key = MatchKey {
                     destination: destination.clone(),
                     name: name.clone(),
                     detail: detail.clone(),
                 };
-                (claim, owners)
+                (match_key, owners)
             })
         })
     }
 
-    /// Each claim with its combinations, which have one value of each list. Envoy rejects two chains that share a combination.
-    pub(super) fn with_combinations(&self) -> Vec<(Claim, Vec<Claim>)> {
+    /// Each match key with its combinations, which have one value of each list. Envoy rejects two chains that share a combination.
+    pub(super) fn with_combinations(&self) -> Vec<(MatchKey, Vec<MatchKey>)> {
         let mut claim_counts = BTreeMap::<_, usize>::new();
         for owner in self.iter().flat_map(|(_, owners)| owners) {
             *claim_counts.entry(owner).or_default() += 1;
         }
         let mut all = Vec::new();
-        for (claim, owners) in self.iter() {
-            // The claims of a chain share its limit.
+        for (match_key, owners) in self.iter() {
+            // The match keys of a chain share its limit.
             let shares = owners.iter().map(|owner| claim_counts[owner]).max();
             let max = MAX_COMBINATIONS / shares.unwrap_or(1);
-            let combinations = ChainMatch::of_claim(&claim).claims(max);
-            all.push((claim, combinations));
+            let combinations = ChainMatch::of_match_key(&match_key).match_keys(max);
+            all.push((match_key, combinations));
         }
         all
     }
 
-    /// The [combinations](Self::with_combinations) of all claims, with the same owners.
+    /// The [combinations](Self::with_combinations) of all match keys, with the same owners.
     pub(super) fn combinations(&self) -> Self {
         let mut all = Self::default();
-        for (claim, combinations) in self.with_combinations() {
-            for owner in self.owners(&claim).into_iter().flatten() {
+        for (match_key, combinations) in self.with_combinations() {
+            for owner in self.owners(&match_key).into_iter().flatten() {
                 for combination in &combinations {
                     all.add(combination, owner);
                 }
@@ -213,16 +213,16 @@ impl Claims {
         all
     }
 
-    pub(super) fn owners(&self, claim: &Claim) -> Option<&BTreeSet<Piece>> {
-        self.bucket(&claim.destination, &claim.name)?
-            .get(&claim.detail)
+    pub(super) fn owners(&self, match_key: &MatchKey) -> Option<&BTreeSet<Piece>> {
+        self.bucket(&match_key.destination, &match_key.name)?
+            .get(&match_key.detail)
     }
 
     pub(super) fn bucket(&self, destination: &Destination, name: &[u8]) -> Option<&Bucket> {
         self.0.get(destination)?.get(name)
     }
 
-    /// Selects the claims for a request with this domain or server name.
+    /// Selects the match keys for a request with this domain or server name.
     ///
     /// Envoy prefers the exact name, then the longest suffix, then the longest prefix, then `*` (`RouteMatcher::findVirtualHost`). A
     /// wildcard is never empty.
@@ -246,18 +246,18 @@ impl Claims {
             bucket.contains_key(NO_DETAIL) || (has_server_name && bucket.contains_key(&tls));
         // The other matchers can reject the connection, and Envoy then selects the default chain
         // (`FilterChainManagerImpl::findFilterChain`).
-        if !takes_all && let Some(owners) = self.owners(&default_claim()) {
+        if !takes_all && let Some(owners) = self.owners(&default_match_key()) {
             bucket.insert(DEFAULT_DETAIL.to_vec(), owners.clone());
         }
         Selection { name, bucket }
     }
 }
 
-/// The destinations that only one of two sets of claims has, sorted.
+/// The destinations that only one of two sets of match keys has, sorted.
 pub(super) struct MovedDestinations<'a>(Vec<&'a Destination>);
 
 impl<'a> MovedDestinations<'a> {
-    pub(super) fn between(first: &'a Claims, second: &'a Claims) -> Self {
+    pub(super) fn between(first: &'a MatchKeys, second: &'a MatchKeys) -> Self {
         let first = BTreeSet::from_iter(first.0.keys());
         let second = BTreeSet::from_iter(second.0.keys());
         Self(first.symmetric_difference(&second).copied().collect())
@@ -275,43 +275,43 @@ impl<'a> MovedDestinations<'a> {
     }
 }
 
-/// The claim of the default filter chain. No request has its name.
-pub(super) fn default_claim() -> Claim {
-    Claim {
+/// The match key of the default filter chain. No request has its name.
+pub(super) fn default_match_key() -> MatchKey {
+    MatchKey {
         detail: DEFAULT_DETAIL.to_vec(),
-        ..Claim::default()
+        ..MatchKey::default()
     }
 }
 
-fn of_host(host: &[u8]) -> Vec<Claim> {
-    let claim = |domain: &[u8]| Claim {
+fn of_host(host: &[u8]) -> Vec<MatchKey> {
+    let match_key = |domain: &[u8]| MatchKey {
         name: domain.to_ascii_lowercase(),
-        ..Claim::default()
+        ..MatchKey::default()
     };
-    protobuf::repeated(host, DOMAINS.1).map(claim).collect()
+    protobuf::repeated(host, DOMAINS.1).map(match_key).collect()
 }
 
-fn of_chain(chain: &Member) -> Vec<Claim> {
+fn of_chain(chain: &Member) -> Vec<MatchKey> {
     if chain.number == DEFAULT_CHAIN.1 {
-        return vec![default_claim()];
+        return vec![default_match_key()];
     }
-    ChainMatch::of_chain(&chain.body).claims(WHOLE_LISTS)
+    ChainMatch::of_chain(&chain.body).match_keys(WHOLE_LISTS)
 }
 
 /// The owners of the destinations that only one version has.
-pub(super) fn owners_of_moved_destinations(sides: &[Claims; 2]) -> impl Iterator<Item = Piece> {
-    let is_moved = |claim: &Claim| {
+pub(super) fn owners_of_moved_destinations(sides: &[MatchKeys; 2]) -> impl Iterator<Item = Piece> {
+    let is_moved = |match_key: &MatchKey| {
         !sides
             .iter()
-            .all(|side| side.0.contains_key(&claim.destination))
+            .all(|side| side.0.contains_key(&match_key.destination))
     };
-    let claims = sides.iter().flat_map(Claims::iter);
-    let moved = claims.filter(move |(claim, _)| is_moved(claim));
+    let match_keys = sides.iter().flat_map(MatchKeys::iter);
+    let moved = match_keys.filter(move |(match_key, _)| is_moved(match_key));
     moved.flat_map(|(_, owners)| owners.iter().cloned())
 }
 
-/// For each destination, one name for each set of claims that can match together.
-pub(super) fn requests(sides: &[Claims; 2]) -> Option<BTreeMap<&Destination, Vec<Vec<u8>>>> {
+/// For each destination, one name for each set of match keys that can match together.
+pub(super) fn requests(sides: &[MatchKeys; 2]) -> Option<BTreeMap<&Destination, Vec<Vec<u8>>>> {
     let mut names_by_destination = BTreeMap::<_, BTreeSet<_>>::new();
     for (destination, names) in sides.iter().flat_map(|side| &side.0) {
         names_by_destination
@@ -372,7 +372,7 @@ mod tests {
         });
         let subsets = Vec::from_iter((0..1 << all.len()).map(|bits: u32| {
             let positions = (0..all.len()).filter(|position| (bits >> position) % 2 == 1);
-            Claims(
+            MatchKeys(
                 positions
                     .map(|position| (all[position].clone(), BTreeMap::new()))
                     .collect(),

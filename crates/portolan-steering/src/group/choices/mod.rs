@@ -34,7 +34,7 @@ use crate::configuration::ConfigId;
 /// Nodes have had the time to get an older rollback, and may have newer endpoints than the disk.
 const RECENT_ROLLBACK: Duration = Duration::from_secs(60);
 
-pub(crate) enum Offer {
+pub(crate) enum SnapshotChoice {
     Whole(Variant),
     /// The client may have newer resources of the types that it has not requested yet, so it only gets the requested ones.
     Provisional(Snapshot),
@@ -42,7 +42,7 @@ pub(crate) enum Offer {
     Partial(Snapshot),
 }
 
-impl Offer {
+impl SnapshotChoice {
     pub(crate) fn snapshot(&self) -> &Snapshot {
         match self {
             Self::Whole(variant) => &variant.snapshot,
@@ -51,16 +51,16 @@ impl Offer {
     }
 }
 
-/// The offer for a stream, which is a probe during a search. `None` if the stream must wait.
-pub(crate) fn offer(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<Offer> {
-    let offer = offer_without_probe(state, arrivals, id)?;
-    if let Offer::Whole(assigned) = &offer
+/// The choice for a stream, which is a probe during a search. `None` if the stream must wait.
+pub(crate) fn choose_snapshot(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<SnapshotChoice> {
+    let choice = choose_without_probe(state, arrivals, id)?;
+    if let SnapshotChoice::Whole(assigned) = &choice
         && let Some(probing) = &mut state.streams.get_mut(id)?.probing
         && let Some(probe) = probing.variant(assigned, &state.archive, &state.settings)
     {
-        return Some(Offer::Whole(probe));
+        return Some(SnapshotChoice::Whole(probe));
     }
-    Some(offer)
+    Some(choice)
 }
 
 /// The variant that the decisions assign to a stream, if the stream gets all of it.
@@ -69,22 +69,22 @@ pub(crate) fn assigned_variant(
     arrivals: &mut Arrivals,
     id: u64,
 ) -> Option<Variant> {
-    match offer_without_probe(state, arrivals, id)? {
-        Offer::Whole(variant) => Some(variant),
-        Offer::Provisional(_) | Offer::Partial(_) => None,
+    match choose_without_probe(state, arrivals, id)? {
+        SnapshotChoice::Whole(variant) => Some(variant),
+        SnapshotChoice::Provisional(_) | SnapshotChoice::Partial(_) => None,
     }
 }
 
-fn offer_without_probe(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<Offer> {
+fn choose_without_probe(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<SnapshotChoice> {
     let stream = state.streams.get(id)?;
     let is_resumed = stream.is_resumed;
     if let Some(rolled_back) = second_try::config_to_search(state, stream)
         && let Some(variant) = harmless_variant(state, id, rolled_back)
     {
-        return Some(Offer::Whole(variant));
+        return Some(SnapshotChoice::Whole(variant));
     }
     if !state.is_live() {
-        return offer_from_disk(state, arrivals, id);
+        return choose_from_disk(state, arrivals, id);
     }
 
     // The gates have denied each model since the restart. The node may have a newer configuration from another replica, which only a
@@ -99,20 +99,20 @@ fn offer_without_probe(state: &mut GroupState, arrivals: &mut Arrivals, id: u64)
         return None;
     }
     match choose_variant(state, arrivals, id) {
-        Some(variant) if knows_decisions => Some(Offer::Whole(variant)),
+        Some(variant) if knows_decisions => Some(SnapshotChoice::Whole(variant)),
         // The store fails. A model that may be rolled back is still better than no configuration.
-        Some(variant) if !is_resumed => Some(Offer::Provisional(variant.snapshot)),
+        Some(variant) if !is_resumed => Some(SnapshotChoice::Provisional(variant.snapshot)),
         _ => without_config(state),
     }
 }
 
-/// The offer before the first model of this process.
-fn offer_from_disk(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<Offer> {
+/// The choice before the first model of this process.
+fn choose_from_disk(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<SnapshotChoice> {
     let stream = state.streams.get(id)?;
     let is_resumed = stream.is_resumed;
     if !state.is_commanded {
         // The translation may show that the group no longer exists.
-        if state.origin == Origin::DiskUntilTranslated && stream.offered.is_none() {
+        if state.origin == Origin::DiskUntilTranslated && stream.chosen.is_none() {
             return None;
         }
         // The disk can have any age, so a running node only gets a rollback that it may have missed.
@@ -122,11 +122,11 @@ fn offer_from_disk(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> 
     }
     let variant = choose_variant(state, arrivals, id)?;
     if !is_resumed {
-        return Some(Offer::Provisional(variant.snapshot));
+        return Some(SnapshotChoice::Provisional(variant.snapshot));
     }
     let model = &state.archive.model()?.snapshot;
     let snapshot = variant.without_stored_endpoints(model, &state.settings);
-    Some(Offer::Partial(snapshot))
+    Some(SnapshotChoice::Partial(snapshot))
 }
 
 /// Whether a rollback began shortly before the start of this process, or later.
@@ -143,18 +143,18 @@ fn was_rolled_back_around_start(state: &GroupState) -> bool {
 }
 
 /// Only endpoints, secrets and runtime layers.
-fn without_config(state: &mut GroupState) -> Option<Offer> {
+fn without_config(state: &mut GroupState) -> Option<SnapshotChoice> {
     // The node most likely has the served configuration, although this replica cannot send it.
     if let Some(served) = state.served()
         && let Some(variant) = state.default_variant(served)
         && !variant.waiting_trust.is_empty()
     {
-        return Some(Offer::Partial(
+        return Some(SnapshotChoice::Partial(
             variant.without_configuration(&state.settings),
         ));
     }
     let snapshot = state.variants.unsteered_types(&state.archive)?;
-    Some(Offer::Partial(snapshot))
+    Some(SnapshotChoice::Partial(snapshot))
 }
 
 /// `None` if the node must keep its configuration.

@@ -1,4 +1,4 @@
-//! Stores the answers about one change. Each stream asks the same questions in each plan of a transition, so streams share them.
+//! Stores the results about one change. Each stream asks the same questions in each plan of a transition, so streams share them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -9,9 +9,9 @@ use portolan_core::{Diff, Name, References, TypeUrl, ValueId};
 use super::alike::Effects;
 use super::{DECIDING, DrainingUses, MovingHosts, Piece, Pieces};
 
-/// The answers so far. They contain no resource of the two snapshots, and so keep no version alive.
+/// The results so far. They contain no resource of the two snapshots, and so keep no version alive.
 #[derive(Default)]
-pub(super) struct Answers {
+pub(super) struct ComparisonCache {
     pub(super) draining_uses: Memo<(), DrainingUses>,
     pub(super) effects: Memo<(), Effects>,
     pub(super) moving_hosts: Memo<(), BTreeMap<(TypeUrl, Name), MovingHosts>>,
@@ -43,7 +43,7 @@ impl<K, V> Default for Memo<K, V> {
     }
 }
 
-/// All inputs of the answers.
+/// All inputs of the results.
 struct Inputs {
     /// The sets of both snapshots. Endpoints count too, because they can lead to an internal listener.
     sets: [Vec<(TypeUrl, ValueId)>; 2],
@@ -58,8 +58,8 @@ impl PartialEq for Inputs {
 }
 
 impl Pieces<'_> {
-    pub(super) fn answers(&self) -> &Answers {
-        self.answers.get_or_init(|| {
+    pub(super) fn comparison_cache(&self) -> &ComparisonCache {
+        self.comparison_cache.get_or_init(|| {
             let Some(reader) = &self.shared_reader else {
                 return Arc::default();
             };
@@ -70,7 +70,7 @@ impl Pieces<'_> {
                 Vec::from_iter(snapshot.sets().map(|(url, set)| (url.clone(), set.id())))
             });
             let reader = Arc::downgrade(reader);
-            diff.stored(Inputs { sets, reader }, Answers::default)
+            diff.stored(Inputs { sets, reader }, ComparisonCache::default)
         })
     }
 

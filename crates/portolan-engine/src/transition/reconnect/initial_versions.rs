@@ -5,7 +5,7 @@ use portolan_core::Name;
 
 /// The client's resources from an earlier stream, according to its first request for a type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Claim {
+pub(crate) enum InitialVersions {
     Nothing,
     /// Delta: `initial_resource_versions`, which are stored with the delivered resources.
     Versions,
