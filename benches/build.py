@@ -31,7 +31,7 @@ tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 tracing-subscriber = "0.3"
 """
 PLAIN_DEPENDENCIES = """\
-envoy-types = "0.7"
+envoy-types = "0.8"
 prost = "0.14"
 tokio-stream = "0.1"
 tonic = "0.14"
@@ -62,9 +62,15 @@ impl AggregatedDiscoveryService for Ads {
     ) -> Result<Response<Responses<DiscoveryResponse>>, Status> {
         let respond = |request: Result<DiscoveryRequest, Status>| {
             let type_url = request?.type_url;
-            let value = Cluster { name: "web".into(), ..Default::default() }.encode_to_vec();
-            let resources = vec![Any { type_url: type_url.clone(), value }];
-            Ok(DiscoveryResponse { type_url, resources, ..Default::default() })
+            let mut cluster = Cluster::default();
+            cluster.name = "web".into();
+            let mut resource = Any::default();
+            resource.type_url = type_url.clone();
+            resource.value = cluster.encode_to_vec();
+            let mut response = DiscoveryResponse::default();
+            response.type_url = type_url;
+            response.resources = vec![resource];
+            Ok(response)
         };
         Ok(Response::new(Box::pin(requests.into_inner().take(1).map(respond))))
     }

@@ -4,9 +4,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_core::{SubscriptionChange, View};
-use portolan_engine::{
-    Event, Request, Response, Scope, Session, SessionConfig, Transitions, Variant,
-};
+use portolan_engine::internal::{Request, Response, Scope, Session};
+use portolan_engine::{Event, SessionConfig, Transitions, Variant};
 
 use crate::Collection;
 use crate::collection::SameName;

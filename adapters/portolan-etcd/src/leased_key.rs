@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use etcd_client::{Client, PutOptions};
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use portolan_translator::BoxError;
 use tokio::time::sleep;
 

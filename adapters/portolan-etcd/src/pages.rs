@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use portolan_admin::Replica;
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

@@ -7,7 +7,8 @@ use std::time::Instant;
 
 use portolan_core::Snapshot;
 use portolan_core::well_known::ROUTE;
-use portolan_explain::{Evaluator, HttpRequest, ShadowSearch};
+use portolan_explain::internal::ShadowSearch;
+use portolan_explain::{Evaluator, HttpRequest};
 use portolan_resources::{AddTyped, build};
 use portolan_types::envoy::config::route::v3::route_match::PathSpecifier;
 use portolan_types::envoy::r#type::matcher::v3::RegexMatcher;

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE, VIRTUAL_HOST};
 use portolan_core::{Snapshot, TypeUrl};
-use portolan_engine::{DeltaRequest, SessionConfig, Variant};
+use portolan_engine::internal::DeltaRequest;
+use portolan_engine::{SessionConfig, Variant};
 
 pub use self::layout::{Layout, Service};
 use self::proxy::Proxy;

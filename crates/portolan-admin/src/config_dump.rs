@@ -12,7 +12,8 @@ use portolan_core::well_known::{
 };
 use portolan_core::{Resource, TypeUrl};
 use portolan_files::Printer;
-use portolan_server::{Blocking, HeldResource, HoldingState, Holdings, XdsServer};
+use portolan_server::internal::Blocking;
+use portolan_server::{HeldResource, HoldingState, Holdings, XdsServer};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 

@@ -10,7 +10,8 @@ use http::Uri;
 use portolan_cache::{PastPublication, SnapshotCacheWriter};
 use portolan_core::well_known::SECRET;
 use portolan_core::{Generation, GroupKey, Name, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_server::{Blocking, NodeStatus, StreamStatus, XdsServer};
+use portolan_server::internal::Blocking;
+use portolan_server::{NodeStatus, StreamStatus, XdsServer};
 use portolan_steering::{ConfigId, Steering};
 use serde::Serialize;
 

@@ -54,9 +54,12 @@ pub use axum;
 pub use crate::admin::Admin;
 pub use crate::client_status::ClientStatusService;
 pub use crate::commands::{Caller, Commands};
-#[doc(hidden)]
-pub use crate::history::{drains_between, fields_between};
-#[doc(hidden)]
-pub use crate::http_server::serve_http;
 pub use crate::replica::Replica;
 pub use crate::token::{Token, TokenError};
+
+/// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
+#[doc(hidden)]
+pub mod internal {
+pub use crate::history::{drains_between, fields_between};
+pub use crate::http_server::serve_http;
+}

@@ -3,8 +3,7 @@
 use std::sync::{LazyLock, Mutex};
 use std::time::Instant;
 
-use portolan_core::LogLimit;
-use portolan_core::internal::{catch_panic, lock};
+use portolan_core::internal::{LogLimit, catch_panic, lock};
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 static LIMIT: LazyLock<Mutex<LogLimit>> = LazyLock::new(Mutex::default);

@@ -12,7 +12,8 @@ use axum::extract::State;
 use axum::routing::get;
 use futures_util::future::join_all;
 use http::{HeaderMap, Uri};
-use portolan_core::{Generation, LogLimit, ResourceTypes};
+use portolan_core::internal::LogLimit;
+use portolan_core::{Generation, ResourceTypes};
 use portolan_server::{NodeStatus, StreamStatus};
 use portolan_steering::{ConfigId, HoldCause, Steering};
 

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Extensions, HeaderMap, StatusCode, header};
 use portolan_core::Peer;
 use portolan_server::XdsServer;
-use portolan_server::transport::{is_authenticated, is_local};
+use portolan_server::internal::{is_authenticated, is_local};
 use tonic::Status;
 
 use crate::reply::Problem;

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use axum::Extension;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use serde::Serialize;
 
 /// A value as JSON.

@@ -6,7 +6,8 @@ use portolan_core::internal::GRPC_SERVER_PREFIX;
 use portolan_core::internal::text::abbreviate;
 use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_server::{Holdings, NodeStatus, StreamInspection};
+use portolan_server::internal::StreamInspection;
+use portolan_server::{Holdings, NodeStatus};
 
 use crate::api::{NameListJson, UnmatchedNamesJson};
 use crate::type_names::type_name;

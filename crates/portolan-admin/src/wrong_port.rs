@@ -3,8 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{LogLimit, lock};
 use tokio::time::Instant;
 
 const REMEDY: &str = "this port serves the fleet page or the metrics; put the port of xDS into the client's bootstrap, which is that of --listen for `portolan serve`";

@@ -2,8 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use portolan_core::LogLimit;
-use portolan_core::internal::catch_panic;
+use portolan_core::internal::{LogLimit, catch_panic};
 
 pub(crate) static CLASH_OBSERVER: Hook = Hook::new("a clash observer");
 pub(crate) static DELIVERY_SINK: Hook = Hook::new("a delivery sink");

@@ -77,10 +77,13 @@ pub use on_demand_cache::{
     Clock, Keep, OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, OnDemandLimits,
     RequestedName, Resolution, Resolutions, Resolver,
 };
-#[doc(hidden)]
-pub use on_demand_cache::{Step, Ticket};
-#[doc(hidden)]
-pub use portolan_core::internal::CONFIGURATION;
 pub use snapshot_cache::{
     PastPublication, SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter,
 };
+
+/// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
+#[doc(hidden)]
+pub mod internal {
+pub use crate::on_demand_cache::{Step, Ticket};
+pub use portolan_core::internal::CONFIGURATION;
+}

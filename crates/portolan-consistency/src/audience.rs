@@ -51,7 +51,6 @@ impl Audience {
 }
 
 /// Whether the checks take this resource for the listener of a gRPC client or server.
-#[doc(hidden)]
 #[must_use]
 pub fn is_grpc_listener(resource: &Resource) -> bool {
     *resource.type_url() == LISTENER && Audience::of_listener(resource) != Audience::Envoy

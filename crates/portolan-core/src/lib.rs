@@ -59,55 +59,31 @@ mod version;
 mod wire;
 mod xdstp;
 
-#[doc(hidden)]
-pub use delivery::IdleProgress;
 pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
 pub use delivery_record::RejectedResource;
-#[doc(hidden)]
-pub use delivery_record::{Blame, DeliveryRecord, MissingResource, MissingSecret, WaitingHost};
 pub use error::ResourceError;
 pub use group_observer::GroupObserver;
-#[doc(hidden)]
-pub use log_limit::LogLimit;
 pub use lookup::Lookup;
 pub use name::Name;
 pub use node::{Locality, MetadataValue, Node};
 #[doc(inline)]
 pub use node_hash::{GroupKey, NodeHash, NodeId};
 pub use peer::Peer;
-#[doc(hidden)]
-pub use peer_queue::{PeerQueue, QueuePlace};
-#[doc(hidden)]
-pub use pool::Pool;
-#[doc(hidden)]
-pub use references::NoReferences;
 pub use references::{Facts, ReadyWhen, Reference, References, SourceId, Strength};
 pub use reported_versions::ReportedVersions;
-#[doc(hidden)]
-pub use resource::EntryForm;
-#[doc(hidden)]
-pub use resource::{Identity, empty_entry};
 pub use resource::{Resource, ResourceBuilder};
 pub use resource_failure::{FailureCode, ResourceFailure};
 pub use resource_set::Selection;
 pub use resource_set::{Diff, ResourceSet, ResourceSetEdit};
-#[doc(hidden)]
-pub use resource_set::{NewReference, ValueId, coalesce, encoded_chunks};
 pub use resource_type::{
     Draining, MissingName, OnInvalid, ResourceType, ResourceTypes, ResponseSplit, SotwMode,
     well_known,
 };
-#[doc(hidden)]
-pub use secret_text::{REDACTED, text_without_secrets, without_secrets};
 pub use snapshot::{Coverage, Generation, Publication, Referrer, Snapshot, SnapshotBuilder};
 pub use snapshot_writer::Published;
 /// *For implementers* of a cache that a publish loop writes to.
 pub use snapshot_writer::SnapshotWriter;
-#[doc(hidden)]
-pub use snapshot_writer::{SharedGuard, Withheld};
 pub use source::{Announced, Source, SubscriptionChange, TurnEnd, View};
 pub use stream_error::{StreamError, StreamErrorKind};
-#[doc(hidden)]
-pub use timed_entry::{heartbeat_entry, timed_entry, timed_entry_len};
 pub use type_url::TypeUrl;
 pub use version::Version;

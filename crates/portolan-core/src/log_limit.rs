@@ -10,7 +10,7 @@ use crate::internal::text::cut_chars;
 /// ```
 /// use std::time::Duration;
 ///
-/// use portolan_core::LogLimit;
+/// use portolan_core::internal::LogLimit;
 ///
 /// let mut limit = LogLimit::default();
 /// let now = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 /// delays another client by only one of them. Items without an address count as one connection.
 ///
 /// ```
-/// use portolan_core::PeerQueue;
+/// use portolan_core::internal::PeerQueue;
 ///
 /// let mut queue = PeerQueue::default();
 /// for (peer, item) in [("10.0.0.1:1", "a"), ("10.0.0.1:1", "b"), ("10.0.0.1:2", "c"), ("10.0.0.2:1", "d")] {

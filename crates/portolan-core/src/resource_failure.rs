@@ -175,7 +175,8 @@ impl fmt::Display for ResourceFailure {
 mod tests {
     use super::*;
     use crate::well_known::CLUSTER;
-    use crate::{EntryForm, Resource};
+    use crate::resource::EntryForm;
+    use crate::Resource;
 
     fn failed(failure: ResourceFailure) -> Resource {
         Resource::failed(CLUSTER, "a", failure).unwrap()

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::internal::protobuf::put_varint;
-use crate::resource::put_name;
+use crate::resource::{put_name, EntryForm};
 use crate::wire::{field_len, put_field, put_head, varint_len};
-use crate::{EntryForm, Name, Resource, Version};
+use crate::{Name, Resource, Version};
 
 /// The message that contains a SotW resource if it has more than a body.
 const WRAPPER: &str = "type.googleapis.com/envoy.service.discovery.v3.Resource";

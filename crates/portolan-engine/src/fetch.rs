@@ -8,10 +8,9 @@ use portolan_core::{
 use crate::request::{Load, resolve};
 use crate::subscription::Subscription;
 use crate::subscription::update::InvalidName;
-use crate::{
-    ClientFeatures, Nonce, ProtocolError, Reason, Response, Scope, SessionConfig, SotwRequest,
-    TtlPolicy, Variant,
-};
+use crate::message::{Response, SotwRequest};
+use crate::config::Scope;
+use crate::{ClientFeatures, Nonce, ProtocolError, Reason, SessionConfig, TtlPolicy, Variant};
 
 /// A unary request, which gets one response and no updates (C-049).
 ///
@@ -22,7 +21,8 @@ use crate::{
 ///
 /// ```
 /// use portolan_core::{Publication, Resource, ResourceTypes, Snapshot, well_known::CLUSTER};
-/// use portolan_engine::{Fetch, Scope, SessionConfig, SotwRequest};
+/// use portolan_engine::internal::{Fetch, Scope, SotwRequest};
+/// use portolan_engine::SessionConfig;
 ///
 /// let mut builder = Snapshot::builder();
 /// builder.insert(Resource::builder(CLUSTER, "a", &b"\x0a\x01a"[..]))?;

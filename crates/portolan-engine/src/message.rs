@@ -7,10 +7,8 @@ use core::fmt;
 use core::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::{
-    Generation, Name, ReportedVersions, Resource, Selection, TypeUrl, Version, coalesce,
-    empty_entry, heartbeat_entry,
-};
+use portolan_core::internal::{coalesce, empty_entry, heartbeat_entry};
+use portolan_core::{Generation, Name, ReportedVersions, Resource, Selection, TypeUrl, Version};
 
 use crate::Variant;
 use crate::response::{Encoding, version};
@@ -27,7 +25,6 @@ pub enum Request {
 
 impl Request {
     /// Whether the request has a `version_info` or `initial_resource_versions`.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_versions(&self) -> bool {
         match self {
@@ -37,7 +34,6 @@ impl Request {
     }
 
     /// The `version_info` or the `initial_resource_versions`. A version with the mark of a NACK keeps it, and so matches no resource.
-    #[doc(hidden)]
     #[must_use]
     pub fn versions(&self) -> ReportedVersions<'_> {
         match self {

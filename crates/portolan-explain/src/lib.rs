@@ -53,11 +53,13 @@ mod shadowed;
 pub use evaluate::Evaluator;
 pub use expectation::{BrokenExpectation, Expectation, Expectations};
 pub use explanation::{Explanation, RequestOutcome};
-#[doc(hidden)]
-pub use plan::keeps_all_outcomes;
 pub use plan::{Impact, RequestChange, RequestChangeKind};
-#[doc(hidden)]
-pub use redact::is_credential;
 pub use request::{HttpRequest, InvalidHttpRequest};
+
+/// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
 #[doc(hidden)]
-pub use shadowed::ShadowSearch;
+pub mod internal {
+pub use crate::plan::keeps_all_outcomes;
+pub use crate::redact::is_credential;
+pub use crate::shadowed::ShadowSearch;
+}

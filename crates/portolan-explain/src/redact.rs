@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
-use portolan_core::REDACTED;
+use portolan_core::internal::REDACTED;
 use portolan_resources::keys::without_keys;
 
 use crate::explanation::WayStep;

@@ -8,7 +8,7 @@ use portolan_core::internal::quoted_secrets::without_quoted_secrets;
 use portolan_core::internal::text::abbreviate;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, ResourceError, ResourceTypes, TypeUrl};
-use portolan_resources::{bound_addresses, inner_name};
+use portolan_resources::internal::{bound_addresses, inner_name};
 use portolan_types::Any;
 use portolan_types::envoy::config::route::v3::VirtualHost;
 use portolan_types::envoy::service::discovery::v3::Resource as Wrapper;

@@ -53,7 +53,6 @@ const MAX_DEPTH: usize = 100;
 /// The full names of the configurations of extensions that a resource needs, and for which `has` returns `false`.
 ///
 /// An extension that the resource marks as `is_optional` is not needed. Malformed parts have no findings.
-#[doc(hidden)]
 pub fn missing_extensions(resource: &Resource, has: &dyn Fn(&str) -> bool) -> BTreeSet<String> {
     let url = resource.type_url();
     let body = resource.body();

@@ -55,7 +55,6 @@ pub fn from_json<M: Message + Name + Default>(json: &[u8]) -> Result<M, InvalidJ
 ///
 /// # Errors
 /// The text can have more than `max` values.
-#[doc(hidden)]
 pub fn check_values(json: &[u8], max: usize) -> Result<(), InvalidJson> {
     // Each value but the first follows one of these bytes. Those in strings count too, which errs on the safe side.
     match memchr::memchr3_iter(b',', b'[', b'{', json).nth(max) {

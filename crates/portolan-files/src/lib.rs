@@ -65,38 +65,33 @@ mod tree;
 mod unknown_names;
 mod write;
 
-#[doc(hidden)]
-pub use abridge::abridge;
-#[doc(hidden)]
-pub use extensions::missing_extensions;
-#[doc(hidden)]
-pub use free_texts::{ClassifiedJson, ClassifiedText};
 pub use grpc_bootstrap::{GrpcBootstrap, GrpcServer};
-#[doc(hidden)]
-pub use json::check_values;
 pub use json::{InvalidJson, from_json, to_json};
-#[doc(hidden)]
-pub use local_references::LocalReference;
-#[doc(hidden)]
-pub use merge::is_repetition;
 pub use merge::{Merged, merge};
-#[doc(hidden)]
-pub use patch::PatchCache;
 pub use patch::{FieldsExt, PatchError, typed_config};
 pub use place::Place;
 pub use printer::Printer;
 pub use problem::Problem;
 pub use readable::WriteError;
-#[doc(hidden)]
-pub use reader::on_one_thread;
 pub use reader::{Content, ReadError, Reader};
-#[doc(hidden)]
-pub use redact::secret_values;
 pub use schema::{InvalidDescriptors, UnknownType};
 /// The library of the values that [`FieldsExt::with_fields`] takes, in the version that the API uses.
 #[doc(no_inline)]
 pub use serde_json::{self, json};
-#[doc(hidden)]
-pub use subscription::WriterLock;
 pub use subscription::{FileFormat, SubscriptionError, SubscriptionFiles, Written};
 pub use write::to_yaml;
+
+/// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
+#[doc(hidden)]
+pub mod internal {
+pub use crate::abridge::abridge::abridge;
+pub use crate::extensions::missing_extensions;
+pub use crate::free_texts::{ClassifiedJson, ClassifiedText};
+pub use crate::json::check_values;
+pub use crate::local_references::LocalReference;
+pub use crate::merge::is_repetition;
+pub use crate::patch::PatchCache;
+pub use crate::reader::on_one_thread;
+pub use crate::redact::secret_values;
+pub use crate::subscription::WriterLock;
+}

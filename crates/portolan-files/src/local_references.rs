@@ -13,7 +13,6 @@ use crate::tree::Node;
 const MAX_REFERENCES: usize = 1_000;
 
 /// A secret without `sds_config`, a `ConfigSource` with a path, or the cluster of a `ConfigSource` with a server of its own.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct LocalReference {

@@ -60,7 +60,6 @@ pub fn merge(files: &[Content]) -> Merged {
 }
 
 /// Whether two definitions of one name are equal, so that it does not matter which one is served.
-#[doc(hidden)]
 #[must_use]
 pub fn is_repetition(one: &Resource, other: &Resource) -> bool {
     (one.body(), one.ttl(), one.aliases()) == (other.body(), other.ttl(), other.aliases())

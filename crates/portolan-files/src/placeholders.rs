@@ -7,7 +7,7 @@ use crate::redact::is_sensitive;
 use crate::tree::Node;
 
 /// The placeholder as a string, and as bytes in Base64.
-const PLACEHOLDERS: [&str; 2] = [portolan_core::REDACTED, "W3JlZGFjdGVkXQ=="];
+const PLACEHOLDERS: [&str; 2] = [portolan_core::internal::REDACTED, "W3JlZGFjdGVkXQ=="];
 
 /// Finds a placeholder first and its field afterwards, so that other files pay for no lookup of each field.
 #[derive(Default)]

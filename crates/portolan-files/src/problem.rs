@@ -3,7 +3,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use portolan_core::internal::text::abbreviate;
-use portolan_core::text_without_secrets;
+use portolan_core::internal::text_without_secrets;
 
 use crate::Place;
 use crate::place::Position;

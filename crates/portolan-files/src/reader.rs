@@ -426,7 +426,6 @@ fn check_size(file: &Path, len: usize) -> Result<usize, ReadError> {
 }
 
 /// Runs a function that reads many files. They share one thread, whose start costs more than a small file.
-#[doc(hidden)]
 pub fn on_one_thread<T: Send>(read: &(dyn Fn() -> T + Sync)) -> T {
     // Without a thread, each file reports the error of the system.
     with_large_stack(read).unwrap_or_else(|_| read())

@@ -6,7 +6,7 @@ use portolan_core::{Resource, well_known};
 /// and locality endpoints do not contain the resource name.
 #[must_use]
 pub fn inner_name(resource: &Resource) -> Option<String> {
-    portolan_analysis::inner_name(resource)
+    portolan_analysis::internal::inner_name(resource)
 }
 
 /// The addresses that a listener binds, such as `tcp 0.0.0.0:8080`. Two listeners with an equal address conflict.
@@ -19,7 +19,7 @@ pub fn bound_addresses(listener: &Resource) -> Vec<String> {
     if *listener.type_url() != well_known::LISTENER {
         return Vec::new();
     }
-    portolan_analysis::bound_addresses(&listener.body())
+    portolan_analysis::internal::bound_addresses(&listener.body())
 }
 
 #[cfg(test)]

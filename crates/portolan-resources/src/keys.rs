@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use portolan_core::{REDACTED, without_secrets};
+use portolan_core::internal::{REDACTED, without_secrets};
 
 /// The length in Base64 of the shortest JSON Web Key with a key of 64 bits. Private keys are longer.
 pub const MIN_BASE64: usize = 40;

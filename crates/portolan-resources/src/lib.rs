@@ -25,8 +25,8 @@
 //! ```
 //!
 //! # Messages of `envoy-types`
-//! With the `envoy-types` feature, the messages of `envoy-types` 0.7 are resources too. The `envoy-types-0-8` feature
-//! does the same for version 0.8. An existing translator can add them as they are:
+//! With the `envoy-types` feature, the messages of `envoy-types` 0.8 are resources too. An existing translator can
+//! add them as they are:
 //!
 //! ```
 //! # #[cfg(feature = "envoy-types")] {
@@ -34,7 +34,8 @@
 //! use portolan_core::Snapshot;
 //! use portolan_resources::AddTyped;
 //!
-//! let cluster = Cluster { name: "web".to_owned(), ..Cluster::default() };
+//! let mut cluster = Cluster::default();
+//! cluster.name = "web".to_owned();
 //! Snapshot::builder().add(&cluster)?;
 //! # }
 //! # Ok::<(), portolan_core::ResourceError>(())
@@ -50,7 +51,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod build;
-#[cfg(any(feature = "envoy-types", feature = "envoy-types-0-8"))]
+#[cfg(feature = "envoy-types")]
 mod envoy_types;
 mod inner;
 #[cfg(feature = "reflect")]
@@ -62,8 +63,15 @@ mod map_sorter;
 pub mod reflect;
 mod typed;
 
-#[doc(hidden)]
-pub use inner::{bound_addresses, inner_name};
 pub use map_sorter::{MapSortError, MapSorter};
 pub use portolan_analysis::EnvoyReferences;
 pub use typed::{AddTyped, TypedResource};
+
+/// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
+#[doc(hidden)]
+pub mod internal {
+pub use crate::inner::{bound_addresses, inner_name};
+pub use crate::build::bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
+pub use crate::build::duration::MAX_DURATION_SECONDS;
+pub use crate::build::health_host::is_valid_host_header;
+}

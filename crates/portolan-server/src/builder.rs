@@ -3,7 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{Node, Peer, ResourceType, Source};
-use portolan_engine::{Claims, ClientFeatures, Limits, SessionConfig, Transitions, Variant};
+use portolan_engine::internal::Claims;
+use portolan_engine::{ClientFeatures, Limits, SessionConfig, Transitions, Variant};
 
 use crate::client_features::FeaturesOf;
 use crate::config::Config;

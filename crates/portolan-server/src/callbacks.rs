@@ -3,7 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{Generation, Node, RejectedResource, TypeUrl, Version};
-use portolan_engine::{ErrorDetail, Event, Nonce, Reason, Request, Scope};
+use portolan_engine::internal::{Request, Scope};
+use portolan_engine::{ErrorDetail, Event, Nonce, Reason};
 use tokio::time::Instant;
 
 use crate::limited_line::Limited;
@@ -215,7 +216,7 @@ fn type_url<'a>(scope: &'a Scope, request: &'a Request) -> &'a str {
 /// A response without its resources.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseInfo<'a> {
-    pub(crate) response: &'a portolan_engine::Response,
+    pub(crate) response: &'a portolan_engine::internal::Response,
     pub(crate) len: usize,
 }
 

@@ -1,8 +1,7 @@
 use std::hash::Hash;
 use std::sync::Mutex;
 
-use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{LogLimit, lock};
 use tokio::time::Instant;
 
 /// Writes one kind of line at most ten times per second, and once per minute for each cause. Clients can reconnect as

@@ -1,7 +1,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use portolan_core::{Node, Peer, IdleProgress};
+use portolan_core::internal::IdleProgress;
+use portolan_core::{Node, Peer};
 use portolan_engine::Variant;
 
 use crate::Method;

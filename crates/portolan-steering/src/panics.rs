@@ -5,8 +5,7 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::task::Poll;
 
-use portolan_core::LogLimit;
-use portolan_core::internal::{catch_panic, lock};
+use portolan_core::internal::{LogLimit, catch_panic, lock};
 use tokio::time::Instant;
 
 use crate::{DecisionStore, StoreError, StoreFuture};

@@ -3,8 +3,7 @@
 use std::sync::{LazyLock, Mutex};
 use std::time::Instant;
 
-use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{LogLimit, lock};
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 

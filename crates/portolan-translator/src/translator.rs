@@ -22,7 +22,6 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The error of a translator for a group that exists, but has no valid model now. Unlike other errors, it lets a cache serve the
 /// snapshot that it stored before a restart, and the group keeps its snapshot beyond the linger time.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 #[expect(clippy::exhaustive_structs, reason = "only the command creates it")]
@@ -30,7 +29,6 @@ pub struct Withheld(pub String);
 
 /// The error of a translator for a group that its source does not have. It is reported like [`NoSuchGroup`], but does not end the
 /// group, because the source of this replica may only lag.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 #[expect(clippy::exhaustive_structs, reason = "only the command creates it")]

@@ -9,7 +9,7 @@ use crate::workspace::{Workspace, succeed};
 /// Tests that the features of the whole workspace would exclude or weaken, as arguments of `cargo test`.
 const TESTS: [&str; 3] = [
     // Their dependencies take long to compile.
-    "--package portolan-resources --features envoy-types,envoy-types-0-8",
+    "--package portolan-resources --features envoy-types",
     "--package portolan-resources --features http-filters,network-filters",
     // Alone, this package has only tonic's TLS feature, and none of ours.
     "--package portolan-admin --test it operators",

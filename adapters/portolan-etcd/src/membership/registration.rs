@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::num::NonZeroU16;
 
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use portolan_replicas::Replica;
 use serde::{Deserialize, Serialize};
 

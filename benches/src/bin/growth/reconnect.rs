@@ -4,7 +4,8 @@ use bytes::Bytes;
 use portolan_benches::{Client, Collection, Stream};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{Resource, TypeUrl};
-use portolan_engine::{DeltaRequest, Request, Variant};
+use portolan_engine::internal::{DeltaRequest, Request};
+use portolan_engine::Variant;
 
 use crate::{Growth, count};
 

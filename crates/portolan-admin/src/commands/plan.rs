@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use portolan_steering::SteeringError;
 
 use super::CommandContext;

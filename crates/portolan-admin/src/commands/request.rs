@@ -1,6 +1,6 @@
 //! The name and the body of a command.
 
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use portolan_core::internal::text::cut_chars;
 use portolan_steering::{Steering, Until};
 use serde::Deserialize;

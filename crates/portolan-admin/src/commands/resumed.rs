@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use portolan_steering::{ConfigId, GroupStatus, Resumption, Steering};
+use portolan_steering::internal::Resumption;
+use portolan_steering::{ConfigId, GroupStatus, Steering};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resumed {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use portolan_steering::{ConfigId, FleetStatus, GroupStatus, HoldCause, Steering, SteeringError};
 
 use super::CommandContext;

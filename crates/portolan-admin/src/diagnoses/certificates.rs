@@ -6,8 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-use portolan_core::ValueId;
-use portolan_core::internal::lock;
+use portolan_core::internal::{ValueId, lock};
 use portolan_server::XdsServer;
 
 use super::{Diagnosis, DiagnosisKind, Origins};

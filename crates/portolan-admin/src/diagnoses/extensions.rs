@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, ValueId};
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET};
-use portolan_core::{Name, ResourceSet, TypeUrl, ValueId};
-use portolan_files::missing_extensions;
-use portolan_server::{ExtensionCohort, ExtensionTypes};
+use portolan_core::{Name, ResourceSet, TypeUrl};
+use portolan_files::internal::missing_extensions;
+use portolan_server::internal::{ExtensionCohort, ExtensionTypes};
 
 use super::{Diagnosis, DiagnosisKind, Origins};
 use crate::type_names::type_name;

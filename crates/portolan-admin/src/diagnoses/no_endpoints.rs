@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use portolan_cache::PastPublication;
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, ValueId};
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
-use portolan_core::{Name, References, Resource, ResourceSet, Snapshot, ValueId};
+use portolan_core::{Name, References, Resource, ResourceSet, Snapshot};
 use portolan_steering::Steering;
 use portolan_types::envoy::config::cluster::v3::Cluster;
 use portolan_types::envoy::config::cluster::v3::cluster::{ClusterDiscoveryType, DiscoveryType};

@@ -1,7 +1,9 @@
 //! The resources that differ between two snapshots, without their secrets.
 
-use portolan_core::{LogLimit, Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_files::{Printer, abridge};
+use portolan_core::internal::LogLimit;
+use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_files::internal::abridge;
+use portolan_files::Printer;
 use portolan_steering::Steering;
 
 use super::fields::Fields;

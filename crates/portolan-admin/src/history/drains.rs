@@ -17,7 +17,6 @@ use super::difference::ChangedResource;
 use crate::api::DrainJson;
 
 /// The drains between two snapshots, in the form of the JSON API.
-#[doc(hidden)]
 #[must_use]
 pub fn drains_between(old: &Snapshot, new: &Snapshot) -> Vec<Value> {
     let mut drains = Vec::new();

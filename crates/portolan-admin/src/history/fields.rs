@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use portolan_files::ClassifiedJson;
+use portolan_files::internal::ClassifiedJson;
 
 use super::tree::Tree;
 use crate::api::FieldChangeJson;

@@ -3,7 +3,8 @@
 use std::time::SystemTime;
 
 use portolan_cache::PastPublication;
-use portolan_steering::{ConfigId, ModelChange};
+use portolan_steering::internal::ModelChange;
+use portolan_steering::ConfigId;
 
 use super::difference::{self, ChangedResource};
 use super::nodes::GroupNodes;

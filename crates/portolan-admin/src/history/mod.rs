@@ -31,10 +31,9 @@ use axum::routing::get;
 use http::Uri;
 use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
-use portolan_server::Blocking;
-use portolan_steering::{
-    ConfigId, GroupStatus, ModelChange, QuarantineStatus, ConfigAckStatus, Steering,
-};
+use portolan_server::internal::Blocking;
+use portolan_steering::internal::{ModelChange, ConfigAckStatus};
+use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Steering};
 
 pub(crate) use self::difference::{Contents, Types};
 pub use self::drains::drains_between;
@@ -206,7 +205,7 @@ impl History {
                     .filter(|entry| self.had_label(entry, name)),
             );
         }
-        let name = portolan_core::LogLimit::cut(name);
+        let name = portolan_core::internal::LogLimit::cut(name);
         let group = &self.name;
         match meant[..] {
             [entry] => Ok(entry),

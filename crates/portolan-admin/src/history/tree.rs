@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::hash::Hash;
 
-use portolan_files::{ClassifiedJson, ClassifiedText};
+use portolan_files::internal::{ClassifiedJson, ClassifiedText};
 use serde_json::Value;
 
 pub(super) trait Tree: Clone + PartialEq {

@@ -15,9 +15,8 @@ use portolan_resources::{AddTyped as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{Steering, Until};
 use portolan_translator::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan_translator::{
-    BoxError, DeliveryTracker, GroupWatch, PublishLoop, Publisher, WaitScope,
-};
+use portolan_translator::internal::{DeliveryTracker, GroupWatch, PublishLoop};
+use portolan_translator::{BoxError, Publisher, WaitScope};
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};

@@ -168,7 +168,7 @@ async fn a_node_has_the_publication_that_it_acked_and_findings_about_a_nacked_on
 async fn summaries_read_only_the_nodes_whose_streams_changed() {
     let bed = Bed::new();
     bed.publish("edge", clusters(["a"]));
-    let mut summaries = portolan_server::NodeSummaries::default();
+    let mut summaries = portolan_server::internal::NodeSummaries::default();
     let mut update = async || {
         // The paused clock advances when all streams are idle.
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;

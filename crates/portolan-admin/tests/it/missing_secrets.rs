@@ -11,7 +11,7 @@ use portolan_core::{ResourceBuilder, ResourceError, SnapshotBuilder};
 use portolan_harness::Sotw;
 use portolan_resources::{TypedResource as _, build};
 use portolan_server::{Callbacks, RejectedResource, StreamInfo, XdsServer};
-use portolan_translator::{GroupWatch, PublishLoop};
+use portolan_translator::internal::{GroupWatch, PublishLoop};
 use serde_json::Value;
 use tokio::time::sleep;
 

@@ -10,7 +10,8 @@ use portolan_core::node_hash::NodeCluster;
 use portolan_resources::{AddTyped as _, build};
 use portolan_server::XdsServer;
 use portolan_steering::{ConfigId, GroupStatus, MemoryStore, RolloutPlan, Steering, Step, Until};
-use portolan_translator::{BoxError, Change, GroupWatch, PublishLoop, Publisher};
+use portolan_translator::internal::{GroupWatch, PublishLoop};
+use portolan_translator::{BoxError, Change, Publisher};
 use tokio::time::sleep;
 
 use crate::bed::{Bed, text};

@@ -46,7 +46,6 @@ const LOCALITY_CONFIGS: [(&str, u32); 3] = [
 
 /// The longest time from the arrival of its endpoints until Envoy has checked each endpoint of an encoded cluster once. `None`
 /// without active health checks.
-#[doc(hidden)]
 #[must_use]
 pub fn first_check_time(cluster: &[u8]) -> Option<Duration> {
     let check = get_bytes(cluster, HEALTH_CHECKS.1).ok()??;
@@ -55,7 +54,6 @@ pub fn first_check_time(cluster: &[u8]) -> Option<Duration> {
 }
 
 /// Whether an encoded cluster has `wait_for_warm_on_init: false`. From version 1.41, Envoy does not pause CDS for such a cluster.
-#[doc(hidden)]
 #[must_use]
 pub fn is_acked_while_warming(cluster: &[u8]) -> bool {
     let Ok(Some(wrapped)) = get_bytes(cluster, WAIT_FOR_WARM_ON_INIT.1) else {
@@ -66,7 +64,6 @@ pub fn is_acked_while_warming(cluster: &[u8]) -> bool {
 
 /// Whether a cluster has endpoints, and the load assignment marks all of them as unhealthy. Draining endpoints
 /// count as unhealthy only if the cluster has no panic routing, because they still answer. The result is false for an invalid body.
-#[doc(hidden)]
 #[must_use]
 pub fn has_only_unhealthy(cluster: &[u8], assignment: &[u8]) -> bool {
     are_all_unhealthy(cluster, assignment).unwrap_or(false)

@@ -28,7 +28,6 @@ const MAX_DEPTH: usize = 64;
 const NO_CLUSTER: &[u8] = b"\0";
 
 /// The difference between two versions of a resource.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Moves {
@@ -39,7 +38,6 @@ pub struct Moves {
 }
 
 /// The change of the clusters and weights of one route, proxy or filter.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Shift {
@@ -383,7 +381,8 @@ pub(crate) fn without_equal_ends<'list, 'a>(
     // A shared virtual host has one address, so its bytes need no comparison.
     let is_equal = |(old, new): &(&&[u8], &&[u8])| std::ptr::eq(**old, **new) || old == new;
     let start = old.iter().zip(new).take_while(is_equal).count();
-    let (old, new) = (&old[start..], &new[start..]);
+    let old = &old[start..];
+    let new = &new[start..];
     let from_end = old.iter().rev().zip(new.iter().rev());
     let end = from_end.take_while(is_equal).count();
     (&old[..old.len() - end], &new[..new.len() - end])

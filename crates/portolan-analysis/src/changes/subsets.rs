@@ -30,7 +30,6 @@ fn labels_in(message: &[u8], number: u32) -> Result<Labels<'_>, Malformed> {
 
 /// Whether a subset of the cluster has endpoints in the load assignment `before` and none in `after`. Invalid bodies have no
 /// subsets.
-#[doc(hidden)]
 #[must_use]
 pub fn loses_subset(cluster: &[u8], before: &[u8], after: &[u8]) -> bool {
     let loses = || -> Result<bool, Malformed> {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 
-use portolan_core::internal::lock;
-use portolan_core::{Diff, Name, References, TypeUrl, ValueId};
+use portolan_core::internal::{lock, ValueId};
+use portolan_core::{Diff, Name, References, TypeUrl};
 
 use super::alike::Effects;
 use super::{DECIDING, DrainingUses, MovingHosts, Piece, Pieces};

@@ -17,7 +17,9 @@ use super::host_change::{HostChange, may_redirect_internally};
 use super::paths::{Depth, is_backend};
 use super::{OLD, Piece, Pieces, divided};
 use crate::references::schema::{DOMAINS, INLINE_HOSTS};
-use crate::{Shift, is_idle, wire};
+use crate::changes::moves::Shift;
+use crate::references::shares::is_idle;
+use crate::wire;
 
 /// How many mixes of one route configuration are stored. Streams in the same transition are at most a few steps apart.
 const STORED_MIXES: usize = 4;

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{NewReference, Reference, TypeUrl};
+use portolan_core::internal::NewReference;
+use portolan_core::{Reference, TypeUrl};
 
 use super::paths::{is_backend, leads_on};
 use super::{NEW, OLD, Piece, Pieces};
-use crate::is_idle;
+use crate::references::shares::is_idle;
 
 impl Pieces<'_> {
     /// The connected sets of these changed resources, each sorted, with the unchanged resources above them. Two changes are in

@@ -119,7 +119,7 @@ pub(crate) fn of_listener(listener: &[u8]) -> Result<Vec<Socket>, Malformed> {
     addresses.into_iter().flatten().map(socket).collect()
 }
 
-/// The result of `portolan_resources::bound_addresses` for an encoded listener.
+/// The result of `portolan_resources::internal::bound_addresses` for an encoded listener.
 #[must_use]
 pub fn bound_addresses(listener: &[u8]) -> Vec<String> {
     let all = || -> Result<Vec<String>, Malformed> {

@@ -152,7 +152,6 @@ pub(crate) fn weight_of(entry: &[u8]) -> Result<u32, Malformed> {
 
 /// Whether a reference names a cluster that answers no request, because it has the weight 0 or is a mirror. A soft reference can be
 /// the destination of a plug-in.
-#[doc(hidden)]
 #[must_use]
 pub fn is_idle(reference: &Reference) -> bool {
     reference.strength() == Strength::Hard && !reference.gets_requests()

@@ -86,7 +86,7 @@ fn b72_endpoints_from_another_management_server_are_on_a_separate_stream() {
 fn an_assignment_is_unhealthy_only_if_all_its_endpoints_are() {
     let is_unhealthy = |localities: &str| {
         let text = format!(r#"cluster_name: "c" {localities}"#);
-        crate::has_only_unhealthy(&[], &body(&ENDPOINT, &text))
+        crate::changes::health::has_only_unhealthy(&[], &body(&ENDPOINT, &text))
     };
     let failing = "endpoints { lb_endpoints { health_status: UNHEALTHY } lb_endpoints { health_status: TIMEOUT } }";
     assert!(is_unhealthy(failing));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::{first_check_time, has_only_unhealthy};
+use crate::changes::health::{first_check_time, has_only_unhealthy};
 
 const NO_PANIC: &str = "common_lb_config { healthy_panic_threshold { value: 0 } }";
 const FAIL_ON_PANIC: &str = "zone_aware_lb_config { fail_traffic_on_panic: true }";

@@ -3,7 +3,7 @@
 use portolan_core::{Resource, Snapshot};
 
 use super::*;
-use crate::inputs::{RenamedAssignments, is_certificate};
+use crate::changes::inputs::{RenamedAssignments, is_certificate};
 
 /// The type and the name of a resource, and its old and new text.
 type Change = (TypeUrl, &'static str, [String; 2]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use portolan_core::Resource;
 
 use super::*;
-use crate::Moves;
+use crate::changes::moves::Moves;
 
 fn resource(type_url: &TypeUrl, text: &str) -> Resource {
     Resource::builder(type_url, "r", body(type_url, text))

@@ -1,5 +1,5 @@
 use super::*;
-use crate::loses_subset;
+use crate::changes::subsets::loses_subset;
 
 /// Each endpoint has a version and a pod name.
 fn assignment(endpoints: &[(&str, &str)]) -> Bytes {

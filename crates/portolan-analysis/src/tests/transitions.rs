@@ -89,7 +89,7 @@ fn listeners_have_ports_and_pipes_and_endpoints_have_whole_addresses() {
 fn a_bound_address_has_its_protocol_and_namespace() {
     let bound = |address: &str| {
         let listener = body(&LISTENER, &format!("address {{ {address} }}"));
-        crate::bound_addresses(&listener).concat()
+        crate::references::addresses::bound_addresses(&listener).concat()
     };
     let socket = |fields: &str| bound(&format!("socket_address {{ {fields} }}"));
     assert_eq!(

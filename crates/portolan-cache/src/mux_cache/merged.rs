@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portolan_core::{Name, Resource, ResourceSet, ValueId};
+use portolan_core::internal::ValueId;
+use portolan_core::{Name, Resource, ResourceSet};
 
 use super::clashes::{ClashSet, Sides};
 use super::memo::Memo;

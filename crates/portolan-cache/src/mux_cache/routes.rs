@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
-use portolan_core::{TypeUrl, ValueId};
+use portolan_core::internal::ValueId;
+use portolan_core::TypeUrl;
 
 use super::composite::Composite;
 use super::memo::Memo;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portolan_core::node_hash::group_name;
-use portolan_core::{GroupKey, LogLimit};
+use portolan_core::internal::LogLimit;
+use portolan_core::GroupKey;
 
 use super::resolution::RequestedName;
 

@@ -21,6 +21,7 @@ pub struct Resolutions<K: GroupKey> {
     _log: LogDrop,
 }
 
+#[doc(hidden)]
 impl<K: GroupKey> Resolutions<K> {
     pub(super) fn new(store: Arc<OnDemandStore<K>>) -> Self {
         Self {
@@ -30,34 +31,29 @@ impl<K: GroupKey> Resolutions<K> {
     }
 
     /// Registers a waker for the next step. Replaces the previous one.
-    #[doc(hidden)]
     pub fn register(&self, waker: Waker) {
         self.store.register(waker);
     }
 
     /// Returns the next step. `now` is the time since any fixed moment.
     #[must_use]
-    #[doc(hidden)]
     pub fn next(&self, now: Duration) -> Option<Step<K>> {
         self.store.next(now)
     }
 
     /// The time at which [`next`](Self::next) must be called, if nothing else happens before.
     #[must_use]
-    #[doc(hidden)]
     pub fn deadline(&self) -> Option<Duration> {
         self.store.deadline()
     }
 
     /// Stores the result for a name.
-    #[doc(hidden)]
     pub fn answer(&self, ticket: Ticket, resolution: Resolution, now: Duration) {
         self.store.settle([(ticket, Some(resolution))], now);
     }
 
     /// Marks a resolution as failed because of an error in the resolver. An earlier result remains published.
     /// Otherwise, the name is unavailable until the next attempt.
-    #[doc(hidden)]
     pub fn fail(&self, ticket: Ticket, now: Duration) {
         self.store.settle([(ticket, None)], now);
     }

@@ -257,7 +257,7 @@ impl<K: GroupKey> Group<K> {
         self.state().table.settle(place.slot, settlement);
     }
 
-    /// See [`IdleProgress::settled`](portolan_core::IdleProgress::settled).
+    /// See [`IdleProgress::settled`](portolan_core::internal::IdleProgress::settled).
     pub(super) fn settled(&self, place: &Place) -> Option<(Generation, Settlement)> {
         let GroupState { head, table, .. } = &*self.state();
         table.settled((place.slot, place.view), head.publication())

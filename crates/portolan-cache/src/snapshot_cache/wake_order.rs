@@ -45,7 +45,7 @@ struct StreamEntry {
     wakes_by_name: bool,
     /// From the wake-up to the next load: the newest publication up to which nothing affected the stream.
     skipped: Option<Arc<Publication>>,
-    /// See [`IdleProgress::settled`](portolan_core::IdleProgress::settled). While the stream sleeps, it reaches further.
+    /// See [`IdleProgress::settled`](portolan_core::internal::IdleProgress::settled). While the stream sleeps, it reaches further.
     settled: Option<(Generation, Settlement)>,
 }
 
@@ -194,7 +194,7 @@ impl StreamTable {
         }
     }
 
-    /// See [`IdleProgress::settled`](portolan_core::IdleProgress::settled).
+    /// See [`IdleProgress::settled`](portolan_core::internal::IdleProgress::settled).
     pub(super) fn settled(
         &self,
         (slot, view): (Slot, ViewId),

@@ -5,7 +5,7 @@ use std::path::Path;
 use portolan::consistency::Severity;
 use portolan::core::{Name, Snapshot, TypeUrl};
 use portolan::envoy_gate::Verdict;
-use portolan::translator::with_causes;
+use portolan::translator::internal::with_causes;
 use portolan_files::Place;
 
 use crate::findings::Found;

@@ -60,7 +60,7 @@ const UNREADABLE: u8 = 2;
 pub(crate) fn run(args: CheckArgs) -> ExitCode {
     let report = match &args.files[..] {
         [directory] if directory.is_dir() => of_directory(directory, &args),
-        _ => portolan_files::on_one_thread(&|| read_files(&args))
+        _ => portolan_files::internal::on_one_thread(&|| read_files(&args))
             .map(|contents| of_files(&contents, &args)),
     };
     let mut report = report.unwrap_or_else(Report::unreadable);

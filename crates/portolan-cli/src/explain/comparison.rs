@@ -81,7 +81,7 @@ impl Comparison {
                 ],
             );
             all.omitted_edits += count(&json, "omitted_edits") + keep_worst(&mut all.edits);
-            let drains = portolan::admin::drains_between(old, new);
+            let drains = portolan::admin::internal::drains_between(old, new);
             add(
                 &mut all.drains,
                 &drains,

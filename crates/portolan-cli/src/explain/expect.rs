@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use portolan::consistency::Severity;
 use portolan::core::Snapshot;
-use portolan::explain::{Expectation, Expectations, keeps_all_outcomes};
+use portolan::explain::internal::keeps_all_outcomes;
+use portolan::explain::{Expectation, Expectations};
 use portolan::translator::{Gate, GateError, Proposal};
 use serde_saphyr::{Spanned, UserMessageFormatter};
 

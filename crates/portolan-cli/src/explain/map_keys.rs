@@ -1,6 +1,6 @@
 //! Keeps the keys of maps out of a plan. A matcher tree, for example, has the API keys that it accepts there.
 
-use portolan::core::REDACTED;
+use portolan::core::internal::REDACTED;
 
 use crate::findings::Found;
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use portolan::admin::fields_between;
+use portolan::admin::internal::fields_between;
 use portolan::core::internal::text::cut_middle;
-use portolan::explain::is_credential;
+use portolan::explain::internal::is_credential;
 use portolan::types::Any;
-use portolan_files::{ClassifiedJson as Json, ClassifiedText as Text, Printer};
+use portolan_files::internal::{ClassifiedJson as Json, ClassifiedText as Text};
+use portolan_files::Printer;
 use serde_json::Value;
 
 use super::map_keys::PUBLIC_MAPS;

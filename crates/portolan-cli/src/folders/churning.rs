@@ -8,7 +8,7 @@ use std::fs::{File, Metadata};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use portolan::directory::Stamp;
+use portolan::internal::Stamp;
 use portolan_files::Reader;
 
 use super::listing::{Entries, Entry};

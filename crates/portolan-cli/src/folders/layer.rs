@@ -4,7 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use portolan::consistency::Severity;
 use portolan::core::{Name, Resource, Snapshot, SnapshotBuilder, TypeUrl};
-use portolan_files::{Content, Place, is_repetition};
+use portolan_files::internal::is_repetition;
+use portolan_files::{Content, Place};
 
 use crate::findings::Found;
 use crate::print::short;

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use glob::{MatchOptions, Pattern};
-use portolan::directory::Stamp;
+use portolan::internal::Stamp;
 
 /// The limit for the search in nested folders, since symbolic links can form a cycle.
 const MAX_DEPTH: usize = 16;

@@ -14,7 +14,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::TokioExecutor;
 use portolan::admin::Token;
-use portolan::translator::with_causes;
+use portolan::translator::internal::with_causes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;

@@ -2,7 +2,8 @@
 
 use std::str::FromStr;
 
-use portolan::core::{LogLimit, Node, NodeHash, Peer, StreamError};
+use portolan::core::internal::LogLimit;
+use portolan::core::{Node, NodeHash, Peer, StreamError};
 use portolan::server::{Admission, AdmissionRequest};
 
 const GROUP: &str = "{group}";

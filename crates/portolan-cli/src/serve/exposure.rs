@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use portolan::core::internal::lock;
 use portolan::server::XdsServerBuilder;
-use portolan::translator::Withheld;
+use portolan::translator::internal::Withheld;
 
 use super::TlsArgs;
 use super::binding::GroupBy;

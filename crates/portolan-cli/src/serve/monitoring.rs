@@ -9,7 +9,7 @@ use axum::Router;
 use axum::routing::get;
 use http::{StatusCode, header};
 use metrics_exporter_prometheus::PrometheusBuilder;
-use portolan::admin::serve_http;
+use portolan::admin::internal::serve_http;
 use portolan::server::XdsServer;
 
 use super::page::bind;

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use portolan::core::internal::lock;
 use portolan::core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
 use portolan::core::{Name, Resource, Snapshot, TypeUrl, Version};
-use portolan::translator::Protection;
+use portolan::translator::internal::Protection;
 
 use super::folder_groups::FolderGroups;
 use crate::folders::{Folders, GroupVerdict, Scope};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use portolan::translator::{DeniedResources, PartlyInvalid};
+use portolan::translator::internal::{DeniedResources, PartlyInvalid};
 
 use super::directory::INTERVAL;
 use crate::findings::some_of;

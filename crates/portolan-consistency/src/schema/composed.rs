@@ -3,7 +3,7 @@
 //! The validator reads a shorter message, with all other fields and the remaining hosts in their order. Only two rules connect a host with
 //! its surroundings. The shape shows that no domain occurs twice, and a host whose direct response exceeds the limit is always read.
 
-use portolan_analysis::shape_of;
+use portolan_analysis::internal::shape_of;
 use portolan_core::internal::{Composed, Segment};
 use portolan_core::well_known::ROUTE;
 use portolan_resources::reflect::convert_typed_structs;

@@ -120,7 +120,7 @@ fn base64_len(text: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use crate::without_secrets;
+    use crate::secret_text::without_secrets;
 
     /// The first bytes of a file from `openssl pkcs12 -export`, which declares 2,369 further bytes.
     const START: &[u8] =

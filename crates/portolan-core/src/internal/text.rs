@@ -10,8 +10,7 @@ const GAP: &str = " … ";
 /// The start of a text, in at most `max` bytes. Use it for limits on memory or on the size of a message.
 #[must_use]
 pub fn cut(text: &str, max: usize) -> &str {
-    let mut ends = (0..=max.min(text.len())).rev();
-    &text[..ends.find(|end| text.is_char_boundary(*end)).unwrap_or(0)]
+    &text[..text.floor_char_boundary(max)]
 }
 
 /// The first `max` characters of a text.
@@ -38,8 +37,7 @@ pub fn cut_middle(text: &str, max: usize) -> Cow<'_, str> {
         return text.into();
     }
     let half = max.saturating_sub(GAP.len()) / 2;
-    let tail = (text.len() - half..text.len()).find(|at| text.is_char_boundary(*at));
-    let tail = tail.map_or("", |at| &text[at..]);
+    let tail = &text[text.ceil_char_boundary(text.len() - half)..];
     format!("{}{GAP}{tail}", cut(text, half)).into()
 }
 

@@ -1,10 +1,8 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use crate::{
-    Delivery, Publication, ReportedVersions, ResourceSet, Settlement, IdleProgress, SubscriptionChange,
-    TurnEnd, TypeUrl, View,
-};
+use crate::delivery::IdleProgress;
+use crate::{Delivery, Publication, ReportedVersions, ResourceSet, Settlement, SubscriptionChange, TurnEnd, TypeUrl, View};
 
 /// A view that wraps other views. It has the methods of [`View`], which documents them, but no defaults.
 ///

@@ -77,13 +77,13 @@ impl Positions<'_> {
     }
 }
 
+#[doc(hidden)]
 impl ResourceSet {
     /// The sorted names of all [entries](Self::entries), if `names` contains each of them once, in any order, and no other
     /// name. Returns `None` if a name is in [URL form](Name::is_url), because such a name has several spellings.
     ///
     /// Costs O(names). The first call with the right number of names builds an index, with a copy of each name and about
     /// 40 further bytes. Later versions of the set share the index until a name is added or removed.
-    #[doc(hidden)]
     #[must_use]
     pub fn names_if_exactly(&self, names: &[impl AsRef<[u8]>]) -> Option<Arc<[Name]>> {
         if names.len() != self.entries_len() {
@@ -98,7 +98,6 @@ impl ResourceSet {
 
     /// Returns a function that finds the position of a name among the [entries](Self::entries), or `None` if the set has a
     /// name in URL form. For a large set it uses the index of [`names_if_exactly`](Self::names_if_exactly), and costs O(1).
-    #[doc(hidden)]
     #[must_use]
     pub fn positions(&self) -> Option<impl Fn(&[u8]) -> Option<usize>> {
         let has_index = self.0.name_index.get().is_some();

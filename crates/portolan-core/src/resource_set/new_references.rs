@@ -133,10 +133,10 @@ fn only_in<'a>(
     targets
 }
 
+#[doc(hidden)]
 impl ResourceSet {
     /// Calls `visit` for each reference that a resource loses by its change or removal from `old` to this set. Streams with
     /// the same `old` share the result.
-    #[doc(hidden)]
     pub fn for_each_dropped_reference(
         &self,
         old: &Self,
@@ -151,7 +151,6 @@ impl ResourceSet {
     /// Calls `visit` for each new hard reference in the changes from `old` to this set, ordered by referrer. References
     /// that the previous version of the same resource had are not new. The result is stored with the difference, so
     /// streams with the same `old` share it.
-    #[doc(hidden)]
     pub fn for_each_new_reference(
         &self,
         old: &Self,

@@ -101,7 +101,8 @@ mod tests {
 
     use super::*;
     use crate::well_known::CLUSTER;
-    use crate::{EntryForm, Resource, Selection};
+    use crate::resource::EntryForm;
+    use crate::{Resource, Selection};
 
     fn resource(number: usize, body: u8) -> Resource {
         Resource::builder(CLUSTER, format!("{number:03}"), vec![body])

@@ -35,9 +35,9 @@ impl Referenced {
     }
 }
 
+#[doc(hidden)]
 impl ResourceSet {
     /// Whether a resource of this set refers to `name` of type `target`.
-    #[doc(hidden)]
     pub fn refers_to(&self, references: &dyn References, target: &TypeUrl, name: &str) -> bool {
         if let Some(index) = self.index_for_query(references) {
             return index
@@ -49,7 +49,6 @@ impl ResourceSet {
     }
 
     /// Whether a resource of this set refers to any resource of type `target`. Reads only the summaries of the chunks.
-    #[doc(hidden)]
     pub fn refers_to_type(&self, references: &dyn References, target: &TypeUrl) -> bool {
         let mut chunks = self.chunks().iter();
         chunks.any(|chunk| chunk.summary(references).refers_to_type(target))

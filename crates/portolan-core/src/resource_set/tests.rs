@@ -6,7 +6,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::well_known::CLUSTER;
-use crate::{EntryForm, NoReferences, ResourceError, ResourceFailure};
+use crate::resource::EntryForm;
+use crate::references::NoReferences;
+use crate::{ResourceError, ResourceFailure};
 
 fn resource(name: &str, body: u8) -> Resource {
     Resource::builder(CLUSTER, name, vec![body; 3])

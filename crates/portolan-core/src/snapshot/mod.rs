@@ -17,7 +17,8 @@ pub use self::coverage::Coverage;
 pub use self::publication::{Generation, Publication};
 pub use self::referrers::Referrer;
 use self::referrers::Referrers;
-use crate::{Lookup, References, ResourceSet, SourceId, TypeUrl, ValueId, Version};
+use crate::resource_set::ValueId;
+use crate::{Lookup, References, ResourceSet, SourceId, TypeUrl, Version};
 
 /// A snapshot holds the resources of one node group, with a set for each type. It is immutable, and cheap to clone.
 ///

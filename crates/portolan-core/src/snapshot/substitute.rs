@@ -1,7 +1,8 @@
 use std::sync::Arc;
 
 use super::{SnapshotInner, Referrers, Snapshot, TypeEntry};
-use crate::{ResourceSet, TypeUrl, ValueId, Version};
+use crate::resource_set::ValueId;
+use crate::{ResourceSet, TypeUrl, Version};
 
 /// Number of characters of the set's own version that follow a label.
 const SHOWN: usize = 8;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{SnapshotInner, Referrers, Snapshot};
-use crate::ValueId;
+use crate::resource_set::ValueId;
 
 impl Snapshot {
     /// Returns the snapshot with a mark that makes its publication urgent. The server sends an urgent publication without

@@ -4,7 +4,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use portolan_core::internal::nack_text::NackText;
-use portolan_core::{Blame, Name};
+use portolan_core::internal::Blame;
+use portolan_core::Name;
 
 use super::ResponseNames;
 

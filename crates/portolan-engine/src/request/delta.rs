@@ -9,7 +9,8 @@ use crate::client::{
 };
 use crate::subscription::update::{SubscriptionUpdate, text};
 use crate::transition::InitialVersions;
-use crate::{ClientFeatures, DeltaRequest, ProtocolError};
+use crate::message::DeltaRequest;
+use crate::{ClientFeatures, ProtocolError};
 
 pub(super) fn handle(
     client: &mut Client,

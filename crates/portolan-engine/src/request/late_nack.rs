@@ -21,7 +21,8 @@ use portolan_core::internal::nack_text::NackText;
 
 use super::ack::INTERNAL;
 use crate::client::{SentResponse, TypeState};
-use crate::{ClientFeatures, Nonce, SotwRequest};
+use crate::message::SotwRequest;
+use crate::{ClientFeatures, Nonce};
 
 /// Envoy cuts its messages at half of this number of bytes.
 const MAX_READ: usize = 8 * 1024;

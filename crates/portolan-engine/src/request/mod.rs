@@ -19,7 +19,9 @@ pub(crate) use self::limits::Load;
 use self::new_type::NewType;
 use crate::client::{Client, TypeState};
 use crate::subscription::update::{InvalidName, SubscriptionUpdate};
-use crate::{Event, ProtocolError, Request, Scope, Variant};
+use crate::message::Request;
+use crate::config::Scope;
+use crate::{Event, ProtocolError, Variant};
 
 /// Longest part of a foreign type URL that an error repeats.
 const MAX_ECHO: usize = 256;

@@ -1,9 +1,8 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use portolan_core::{
-    EntryForm, Resource, Selection, Version, coalesce, timed_entry, timed_entry_len,
-};
+use portolan_core::internal::{EntryForm, coalesce, timed_entry, timed_entry_len};
+use portolan_core::{Resource, Selection, Version};
 
 use super::chunks::chunks;
 

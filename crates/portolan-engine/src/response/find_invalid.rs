@@ -10,7 +10,8 @@ use super::sotw_secrets::complete;
 use super::turn::Turn;
 use super::{Payload, reports_removals, resource_errors};
 use crate::client::{Client, ResponseNames, TypeState};
-use crate::{Reason, Response, Variant};
+use crate::message::Response;
+use crate::{Reason, Variant};
 
 /// The current state of these names only, which are sorted.
 fn payload(state: &TypeState, set: &ResourceSet, names: &[Name], reason: Reason) -> Payload {

@@ -11,7 +11,7 @@ use portolan_core::Name;
 
 use crate::client::{Client, TypeState};
 use crate::transition::Planner;
-use crate::{DeltaRequest, Request};
+use crate::message::{DeltaRequest, Request};
 
 /// The longest time from a request to its turn. Further requests do not extend it.
 const MAX_DELAY: Duration = Duration::from_millis(100);

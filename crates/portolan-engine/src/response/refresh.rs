@@ -9,8 +9,8 @@ use portolan_core::{MissingName, Name, Resource, ResourceSet, Selection};
 use super::turn::Turn;
 use super::{Encoding, Payload};
 use crate::client::{Client, ResponseNames, Ttl, TypeState};
-use crate::message::Heartbeat;
-use crate::{Reason, Response, Variant};
+use crate::message::{Heartbeat, Response};
+use crate::{Reason, Variant};
 
 /// Most resources that one response refreshes. The next response refreshes the others.
 const MAX_PER_RESPONSE: usize = 1_000;

@@ -9,7 +9,7 @@ use portolan_core::{Name, References, Resource, ResourceSet, Selection};
 
 use super::Payload;
 use super::turn::Turn;
-use crate::Response;
+use crate::message::Response;
 use crate::client::{Client, TypeState};
 
 impl Turn {

@@ -2,7 +2,7 @@
 
 use portolan_core::{Resource, Selection};
 
-use crate::Response;
+use crate::message::Response;
 use crate::subscription::Spellings;
 
 pub(super) fn respell(response: &mut Response, spellings: &Spellings) {

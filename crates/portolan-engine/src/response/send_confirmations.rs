@@ -6,7 +6,8 @@ use portolan_core::{Selection, Version};
 
 use super::respell::respell;
 use crate::client::{Client, Confirmation, SentConfirmation, TypeState};
-use crate::{Nonce, Reason, Response, Variant};
+use crate::message::Response;
+use crate::{Nonce, Reason, Variant};
 
 /// Envoy shows the version of the last ACKed response in its statistics, where the NACKed version must not appear.
 const VERSION_SUFFIX: &str = ";partial";

@@ -10,7 +10,8 @@ use super::sotw_secrets::complete;
 use super::turn::Turn;
 use crate::client::nack_marks::{mark_of, marked};
 use crate::client::{Client, FalseAcks, ResponseNames, TypeState};
-use crate::{Reason, Response, Variant};
+use crate::message::Response;
+use crate::{Reason, Variant};
 
 impl Turn {
     /// A client keeps no version of a NACKed response, so a new NACK needs one that the client ACKs. The response names no

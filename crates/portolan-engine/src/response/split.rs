@@ -103,7 +103,7 @@ fn name_len(name: &Name) -> usize {
 mod tests {
     use alloc::vec;
 
-    use portolan_core::EntryForm;
+    use portolan_core::internal::EntryForm;
 
     use super::*;
     use crate::Reason;

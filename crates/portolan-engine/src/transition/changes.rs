@@ -3,10 +3,9 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_analysis::Moves;
-use portolan_core::{
-    Diff, Name, NewReference, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl,
-};
+use portolan_analysis::internal::Moves;
+use portolan_core::internal::NewReference;
+use portolan_core::{Diff, Name, Resource, ResourceSet, ResourceType, Snapshot, TypeUrl};
 
 use super::client_state::ClientState;
 use super::context::{Context, Key};

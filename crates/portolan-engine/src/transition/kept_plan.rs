@@ -16,7 +16,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use portolan_core::{Name, ResourceSet, Snapshot, ValueId};
+use portolan_core::internal::ValueId;
+use portolan_core::{Name, ResourceSet, Snapshot};
 
 use super::context::Context;
 use super::empty_clusters::lacks_endpoints;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use portolan_core::REDACTED;
+use portolan_core::internal::REDACTED;
 use portolan_types::envoy::config::core::v3::TypedExtensionConfig;
 use portolan_types::envoy::config::route::v3::header_matcher::HeaderMatchSpecifier;
 use portolan_types::envoy::config::route::v3::query_parameter_matcher::QueryParameterMatchSpecifier;

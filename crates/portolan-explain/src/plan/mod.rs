@@ -183,7 +183,6 @@ impl Evaluator {
 
 /// Whether a change is only one of endpoints, secrets or runtime layers. A gate lets it pass without a check, so that these
 /// keep flowing even if the published snapshot breaks a new expectation.
-#[doc(hidden)]
 #[must_use]
 pub fn keeps_all_outcomes(previous: Option<&Snapshot>, next: &Snapshot) -> bool {
     previous.is_some_and(|previous| {

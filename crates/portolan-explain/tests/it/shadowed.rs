@@ -1,5 +1,5 @@
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_explain::ShadowSearch;
+use portolan_explain::internal::ShadowSearch;
 use serde_json::{Value, json};
 
 use crate::fixtures::*;

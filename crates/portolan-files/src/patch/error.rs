@@ -1,7 +1,7 @@
 use std::panic::Location;
 
 use portolan_core::internal::text::cut_middle;
-use portolan_core::text_without_secrets;
+use portolan_core::internal::text_without_secrets;
 
 use crate::place::Remark;
 

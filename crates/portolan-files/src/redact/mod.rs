@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use portolan_core::REDACTED;
+use portolan_core::internal::REDACTED;
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT};
 use portolan_types::Any;
 use portolan_types::prost_types::value::Kind;

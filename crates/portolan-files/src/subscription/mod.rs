@@ -149,7 +149,7 @@ impl SubscriptionFiles {
                 lds_config: source(&LISTENER),
                 ..DynamicResources::default()
             }),
-            layered_runtime: Some(portolan_resources::build::default_runtime()),
+            layered_runtime: Some(portolan_resources::internal::default_runtime()),
             ..Bootstrap::default()
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portolan_files::{Content, Printer, Reader};
-use portolan_resources::inner_name;
+use portolan_resources::internal::inner_name;
 use serde_json::{Value, json};
 
 use crate::{errors, names, read};

@@ -1,6 +1,7 @@
 //! Errors quote no secret: neither ours, nor those of Envoy.
 
-use portolan_files::{Printer, Reader, from_json, secret_values};
+use portolan_files::internal::secret_values;
+use portolan_files::{Printer, Reader, from_json};
 use portolan_types::Any;
 use serde_json::json;
 

@@ -3,7 +3,6 @@ use std::time::Duration;
 use portolan_types::prost_types;
 
 /// The longest duration that Envoy accepts: 292 years, whose nanoseconds fit into 63 bits.
-#[doc(hidden)]
 pub const MAX_DURATION_SECONDS: u64 = 9_223_372_035;
 
 const LONGEST: Duration = Duration::from_secs(MAX_DURATION_SECONDS);

@@ -108,8 +108,6 @@ pub use address::socket_address;
 #[cfg(feature = "http-filters")]
 pub use api_keys::{api_key_auth, api_keys};
 pub use bootstrap::{BootstrapExt, bootstrap, node};
-#[doc(hidden)]
-pub use bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
 pub use cluster::{
     ClusterExt, aggregate_cluster, eds_cluster, grpc_aggregate_cluster, static_cluster,
     strict_dns_cluster,
@@ -118,8 +116,6 @@ pub use compression::gzip;
 pub use config_source::{ads, delta_service, file_source, rest_service, sotw_service};
 pub use connection_manager::{HttpConnectionManagerExt, http_connection_manager};
 pub use cors::{CorsPolicyExt, cors, cors_policy};
-#[doc(hidden)]
-pub use duration::MAX_DURATION_SECONDS;
 pub use duration::duration;
 pub use endpoint::{LocalityExt, assignment, lb_endpoint, weighted_zone, zone, zoned_assignment};
 pub use error::InvalidSetting;
@@ -137,8 +133,6 @@ pub use health::{
     HealthCheckExt, grpc_health_check, grpc_outlier_detection, http_health_check,
     outlier_detection, tcp_health_check,
 };
-#[doc(hidden)]
-pub use health_host::is_valid_host_header;
 pub use jwt::{
     JwtProviderExt, jwt_authentication, jwt_per_route, jwt_provider, require_jwt, skip_jwt,
 };

@@ -1,8 +1,7 @@
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
-use portolan_core::internal::lock;
-use portolan_core::{PeerQueue, QueuePlace};
+use portolan_core::internal::{lock, PeerQueue, QueuePlace};
 use tokio::sync::oneshot;
 
 /// A semaphore that serves addresses and their connections round-robin.

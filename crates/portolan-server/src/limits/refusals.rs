@@ -4,8 +4,7 @@ use std::fmt::Display;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
-use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{LogLimit, lock};
 use tokio::time::Instant;
 
 use crate::observe::Refusal;

@@ -10,9 +10,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portolan_core::internal::lock;
-use portolan_core::{PeerQueue, QueuePlace};
-use portolan_engine::Request;
+use portolan_core::internal::{lock, PeerQueue, QueuePlace};
+use portolan_engine::internal::Request;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

@@ -4,9 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use portolan_core::{Node, Peer, Publication, Resource, Snapshot, View, well_known};
-use portolan_engine::{
-    Event, Request, Response, Scope, Session, SessionConfig, SotwRequest, Variant,
-};
+use portolan_engine::internal::{Request, Response, Scope, Session, SotwRequest};
+use portolan_engine::{Event, SessionConfig, Variant};
 
 use super::{StreamRecord, Telemetry};
 use crate::callbacks::ResponseInfo;

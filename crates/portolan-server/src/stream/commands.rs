@@ -1,7 +1,7 @@
 //! The work that operators and the node's other streams leave for a stream.
 
 use portolan_core::View;
-use portolan_engine::Session;
+use portolan_engine::internal::Session;
 
 use crate::observe::{Commands, StreamInspection};
 

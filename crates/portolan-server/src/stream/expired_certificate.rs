@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use portolan_core::internal::is_confidential;
-use portolan_engine::Response;
+use portolan_engine::internal::Response;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use super::state::{Call, OpenStream};

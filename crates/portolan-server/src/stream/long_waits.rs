@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use portolan_engine::{Request, Session};
+use portolan_engine::internal::{Request, Session};
 use tokio::time::Instant;
 
 use super::state::OpenStream;

@@ -1,7 +1,9 @@
 //! Finds out whether a client answers an oversized response, or disconnects at it. The status registry counts the results by node.
 
-use portolan_core::{EntryForm, Selection, TypeUrl};
-use portolan_engine::{Event, Nonce, Reason, Response};
+use portolan_core::internal::EntryForm;
+use portolan_core::{Selection, TypeUrl};
+use portolan_engine::internal::Response;
+use portolan_engine::{Event, Nonce, Reason};
 
 use crate::observe::OversizedResponse;
 use crate::shared::Shared;

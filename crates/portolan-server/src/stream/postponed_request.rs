@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use portolan_core::{ReportedVersions, View};
-use portolan_engine::Request;
+use portolan_engine::internal::Request;
 use tokio::time::Instant;
 
 /// Counts from the start of the stream. A program may publish only after a later request, and the status should show the

@@ -22,7 +22,7 @@ use portolan_core::well_known::{
 use portolan_core::{
     Node, ReportedVersions, Resource, Snapshot, StreamError, SubscriptionChange, TypeUrl,
 };
-use portolan_engine::Response;
+use portolan_engine::internal::Response;
 use tokio::time::timeout;
 
 use super::state::{Call, OpenStream};

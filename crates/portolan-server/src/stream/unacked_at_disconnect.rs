@@ -7,7 +7,7 @@ use std::time::Duration;
 use portolan_core::TypeUrl;
 use portolan_core::internal::lock;
 use portolan_core::well_known::CLUSTER;
-use portolan_engine::{Scope, UnackedResources};
+use portolan_engine::internal::{Scope, UnackedResources};
 use tokio::time::Instant;
 
 /// The limits on what is remembered. The versions of a forgotten node are trusted.
@@ -166,7 +166,8 @@ mod tests {
 
     use portolan_core::well_known::ENDPOINT;
     use portolan_core::{Publication, Resource, ResourceTypes, Snapshot, View};
-    use portolan_engine::{Session, SessionConfig, SotwRequest, Variant};
+    use portolan_engine::internal::{Session, SotwRequest};
+    use portolan_engine::{SessionConfig, Variant};
 
     use super::*;
 

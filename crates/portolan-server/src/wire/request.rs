@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 use portolan_core::internal::protobuf::{self, Malformed, Value};
-use portolan_core::text_without_secrets;
-use portolan_engine::{ClientFeatures, DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
+use portolan_core::internal::text_without_secrets;
+use portolan_engine::internal::{DeltaRequest, Request, SotwRequest};
+use portolan_engine::{ClientFeatures, ErrorDetail, Variant};
 
 use crate::RequestError;
 use crate::limits::large_work::Size;

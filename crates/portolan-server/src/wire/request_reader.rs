@@ -203,7 +203,7 @@ mod tests {
 
     use http_body::Frame;
     use http_body_util::StreamBody;
-    use portolan_engine::Request;
+    use portolan_engine::internal::Request;
     use tokio_stream::StreamExt as _;
 
     use super::*;

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, LogLimit, REDACTED};
 use portolan_core::well_known::SECRET;
-use portolan_core::{LogLimit, Name, REDACTED, Resource, TypeUrl};
+use portolan_core::{Name, Resource, TypeUrl};
 use portolan_files::Printer;
 use serde_json::Value;
 

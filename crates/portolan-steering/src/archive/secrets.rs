@@ -1,8 +1,8 @@
 use std::cell::RefCell;
 use std::collections::HashSet;
 
-use portolan_core::internal::{Composed, SegmentCheck};
-use portolan_core::{Identity, Resource, TypeUrl};
+use portolan_core::internal::{Composed, SegmentCheck, Identity};
+use portolan_core::{Resource, TypeUrl};
 use portolan_files::Printer;
 use serde::{Deserialize, Serialize};
 

@@ -8,9 +8,9 @@ use crate::configuration::ConfigId;
 use crate::registry::recorded::RecordedGroup;
 use crate::status::hold::HeldGroup;
 
+#[doc(hidden)]
 impl Steering {
     /// The names of the groups with a snapshot, also of those that remain without nodes.
-    #[doc(hidden)]
     #[must_use]
     pub fn group_names(&self) -> Vec<String> {
         let drivers = self.groups.all().into_iter();
@@ -22,7 +22,6 @@ impl Steering {
     /// store, and while it does not answer.
     ///
     /// The first call starts a task that keeps reading these records. `has_had_model` is false until the task has read the record.
-    #[doc(hidden)]
     #[must_use]
     pub fn recorded_groups(&self, model: ConfigId) -> Option<Vec<RecordedGroup>> {
         self.groups.start_reading_records();
@@ -30,7 +29,6 @@ impl Steering {
     }
 
     /// The groups with a hold, sorted by name.
-    #[doc(hidden)]
     #[must_use]
     pub fn held_groups(&self) -> Vec<HeldGroup> {
         let view = self.groups.fleet.view();
@@ -60,7 +58,6 @@ impl Steering {
     }
 
     /// The changes of a group's configuration in its source, oldest first.
-    #[doc(hidden)]
     #[must_use]
     pub fn model_changes(&self, group: &str) -> Vec<ModelChange> {
         let driver = self.groups.get(group);
@@ -70,7 +67,6 @@ impl Steering {
     }
 
     /// The changes of the types that are no part of a configuration, oldest first.
-    #[doc(hidden)]
     #[must_use]
     pub fn updates(&self, group: &str) -> Vec<PastUpdate> {
         let driver = self.groups.get(group);
@@ -78,7 +74,6 @@ impl Steering {
     }
 
     /// The clusters of a configuration whose endpoints this replica only has from the shared store, sorted.
-    #[doc(hidden)]
     #[must_use]
     pub fn clusters_with_recorded_endpoints(&self, group: &str, id: ConfigId) -> Vec<Name> {
         let Some(driver) = self.groups.get(group) else {
@@ -89,7 +84,6 @@ impl Steering {
     }
 
     /// A configuration as the nodes would get it now, if a quarantine withholds parts of it from all of them.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_quarantined(&self, group: &str, id: ConfigId) -> Option<Snapshot> {
         self.groups.get(group)?.group().without_quarantined(id)

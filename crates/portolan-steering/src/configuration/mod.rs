@@ -20,7 +20,7 @@ use sha2::{Digest, Sha256};
 use self::on_demand::OnDemand;
 
 /// The built-in types of a configuration. The quarantine only divides these.
-pub(crate) use portolan_cache::CONFIGURATION as STEERED;
+pub(crate) use portolan_cache::internal::CONFIGURATION as STEERED;
 
 /// Identifies a [configuration](crate) by its content, so it is equal on all replicas and after a restart. Its text has 16
 /// hexadecimal digits.

@@ -4,8 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{LogLimit, lock};
 use tokio::sync::watch;
 
 use crate::archive::Secrets;

@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use portolan_core::LogLimit;
-use portolan_core::internal::lock;
+use portolan_core::internal::{LogLimit, lock};
 use tokio::time::sleep;
 
 use super::handle::{Fleet, Known, KnownReport, OtherReplica, Outage};

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use portolan_analysis::Moves;
+use portolan_analysis::internal::Moves;
 use portolan_analysis::pieces::{Piece, Pieces};
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};

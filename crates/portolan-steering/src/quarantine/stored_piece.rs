@@ -3,9 +3,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use portolan_analysis::pieces::{Piece, PieceChange, Pieces};
-use portolan_core::internal::protobuf;
+use portolan_core::internal::{protobuf, NoReferences};
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{NoReferences, Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use serde::{Deserialize, Serialize};
 
 use crate::configuration::{digest, set_of};

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use portolan_core::internal::fnv64;
-use portolan_core::{Resource, ResourceSet, ValueId};
+use portolan_core::internal::{fnv64, ValueId};
+use portolan_core::{Resource, ResourceSet};
 
 use super::plan::Canary;
 use super::starting::Unanswered;

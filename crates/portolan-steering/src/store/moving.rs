@@ -4,7 +4,7 @@
 //! canaries fails a rollout that has passed elsewhere. So a hold only moves to a group about which no other replica has decided.
 //! Other decisions, such as a running rollout, follow from the ledger of the group; see `GroupLedger::set_store`.
 
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 
 use super::decision_store::StoreError;
 use super::records::Records;

@@ -1,7 +1,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use portolan_engine::{Request, Response, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::Variant;
 
 /// A client that a [`Pair`](crate::Pair) can drive. Like a session it has no clock of its own.
 pub trait Client: Debug {
@@ -9,7 +10,6 @@ pub trait Client: Debug {
     fn variant(&self) -> Variant;
 
     /// Whether it needs a response to a delta wildcard whose claims are current. A server reads that from a real client's node.
-    #[doc(hidden)]
     fn awaits_first_response(&self) -> bool {
         true
     }

@@ -2,7 +2,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use portolan_core::{Name, TypeUrl, Version};
-use portolan_engine::{DeltaRequest, ErrorDetail, Request, Response, SotwRequest, Variant};
+use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
+use portolan_engine::{ErrorDetail, Variant};
 
 /// The subscriptions and ACKs of a client that behaves like a real one, whatever it does with the resources.
 #[derive(Debug)]

@@ -3,7 +3,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, LISTENER, SCOPED_ROUTE};
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_engine::{DeltaRequest, ErrorDetail, Request, Response, SotwRequest, Variant};
+use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
+use portolan_engine::{ErrorDetail, Variant};
 
 use super::Client;
 use super::mux::text;

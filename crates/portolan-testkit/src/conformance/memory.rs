@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
+use portolan_engine::internal::{DeltaRequest, Request, SotwRequest};
+use portolan_engine::{ErrorDetail, Variant};
 
 use super::server::{ReceivedResource, ReceivedResponse};
 use super::step::{AckOrNack, Expected, ExpectedEvent, Item, RequestSpec};

@@ -2,7 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::{Lookup, Resource, ResourceBuilder, Snapshot, TypeUrl};
-use portolan_engine::{DeltaRequest, Event, Variant};
+use portolan_engine::internal::DeltaRequest;
+use portolan_engine::{Event, Variant};
 
 use super::case::{Script, ScriptLine};
 use super::memory::{StreamMemory, Versions};

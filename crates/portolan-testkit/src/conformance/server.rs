@@ -2,7 +2,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portolan_core::{Name, Node, Snapshot, TypeUrl};
-use portolan_engine::{Event, Request, Response, SessionConfig, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::{Event, SessionConfig, Variant};
 
 use crate::fixture::Body;
 

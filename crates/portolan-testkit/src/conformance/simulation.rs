@@ -2,7 +2,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use portolan_core::Snapshot;
-use portolan_engine::{Event, ProtocolError, Request, Scope};
+use portolan_engine::internal::{Request, Scope};
+use portolan_engine::{Event, ProtocolError};
 
 use super::SourceUnderTest;
 use super::server::{ReceivedResponse, Requirements, ServerUnderTest};

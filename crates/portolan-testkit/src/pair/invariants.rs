@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 
 use portolan_core::{MissingName, Name, Resource, ResourceTypes, SotwMode, TypeUrl};
-use portolan_engine::{Nonce, Response, Variant};
+use portolan_engine::internal::Response;
+use portolan_engine::{Nonce, Variant};
 
 /// Invariants of all responses on a stream, whatever the scenario.
 #[derive(Debug, Default)]

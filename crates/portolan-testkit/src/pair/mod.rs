@@ -14,9 +14,8 @@ use portolan_core::{
     Announced, Delivery, DeliveryOutcome, Peer, Settlement, Source, SubscriptionChange, TypeUrl,
     View,
 };
-use portolan_engine::{
-    Claims, Event, ProtocolError, Request, Response, Scope, Session, UnackedResources,
-};
+use portolan_engine::internal::{Claims, Request, Response, Scope, Session, UnackedResources};
+use portolan_engine::{Event, ProtocolError};
 
 use self::invariants::Invariants;
 use self::link::Link;
@@ -162,7 +161,6 @@ impl<C: Client> Pair<C> {
 
     /// Re-sends the resources that the client resumed, as a server does some seconds after a reconnect from a stream that it
     /// does not know. Returns whether some of them have to wait for another call.
-    #[doc(hidden)]
     pub fn resend_resumed(&mut self, claims: Claims) -> bool {
         self.stream.as_mut().is_some_and(|stream| {
             stream.session.resend_resumed(claims);
@@ -243,11 +241,10 @@ impl<C: Client> Pair<C> {
         let opened = self.source.open(&self.setup.node, &Peer::unknown(), waker);
         let (scope, config) = (self.setup.scope.clone(), Arc::clone(&self.setup.config));
         let mut session = Session::new(self.client.variant(), scope, config);
-        let mut features = (self.setup.features)(&self.setup.node);
-        if !self.client.awaits_first_response() {
-            features = features.without_first_response();
+        session.set_features((self.setup.features)(&self.setup.node));
+        if !self.client.awaits_first_response() || self.setup.omits_first_response {
+            session.omit_first_response();
         }
-        session.set_features(features);
         session.restore_unacked(std::mem::take(&mut self.unsettled));
         let mut view = opened.expect("the source of a test serves its node");
         view.wake_selectively();
@@ -267,7 +264,6 @@ impl<C: Client> Pair<C> {
     }
 
     /// Reconnects to a server that remembers `unacked` for the client's node id, from any earlier stream.
-    #[doc(hidden)]
     pub fn connect_remembering<S: Source + Clone + 'static>(
         &mut self,
         source: &S,

@@ -2,7 +2,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::Node;
-use portolan_engine::{ClientFeatures, Scope, SessionConfig};
+use portolan_engine::internal::Scope;
+use portolan_engine::{ClientFeatures, SessionConfig};
 
 use crate::fixture::FixtureReferences;
 
@@ -24,6 +25,7 @@ pub struct Setup {
     pub(super) window: usize,
     pub(super) node: Arc<Node>,
     pub(super) features: fn(&Node) -> ClientFeatures,
+    pub(super) omits_first_response: bool,
 }
 
 impl Default for Setup {
@@ -35,6 +37,7 @@ impl Default for Setup {
             window: usize::MAX,
             node: Arc::new(Node::new("testkit")),
             features: ClientFeatures::of,
+            omits_first_response: false,
         }
     }
 }
@@ -82,10 +85,16 @@ impl Setup {
     }
 
     /// The features of the client. Default: [`ClientFeatures::of`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_features(mut self, of: fn(&Node) -> ClientFeatures) -> Self {
         self.features = of;
+        self
+    }
+
+    /// Sends no response to a delta wildcard whose claims are current, as for Envoy, whichever client is simulated.
+    #[must_use]
+    pub fn omitting_first_response(mut self) -> Self {
+        self.omits_first_response = true;
         self
     }
 }

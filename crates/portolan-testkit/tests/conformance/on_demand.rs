@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
-use portolan_cache::{
-    OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions,
-    SnapshotCache, Step,
-};
+use portolan_cache::internal::Step;
+use portolan_cache::{OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions, SnapshotCache};
 use portolan_core::{
     Announced, Delivery, Node, NodeId, Peer, Publication, ResourceTypes, Settlement, Snapshot,
     Source, StreamError, SubscriptionChange, View,

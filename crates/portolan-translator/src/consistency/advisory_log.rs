@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_consistency::{Finding, Report};
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 
 /// A `LogLimit` would drop the eleventh advisory of a first snapshot, and no later line repeats it.
 const LINES_PER_MINUTE: usize = 500;

@@ -14,7 +14,8 @@ use portolan_analysis::pieces::{Piece, Pieces, STAND_IN};
 use portolan_core::internal::field_numbers::{filter_chain, filter_chain_match, virtual_host};
 use portolan_core::internal::protobuf::{fields, repeated};
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
-use portolan_core::{Name, NoReferences, Resource, Snapshot};
+use portolan_core::internal::NoReferences;
+use portolan_core::{Name, Resource, Snapshot};
 
 use super::member_loss::{CHAINS, MemberKind, hosts_in, name_of_host};
 

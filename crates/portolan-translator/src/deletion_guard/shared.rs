@@ -3,7 +3,8 @@
 //! A replica with an empty disk has no snapshot to compare its first one with. Its cache later learns what the other replicas serve,
 //! and repeats the comparison. After a denial there, the loop translates the group again, and reports the denial like any other.
 
-use portolan_core::{GroupKey, SharedGuard, Snapshot};
+use portolan_core::internal::SharedGuard;
+use portolan_core::{GroupKey, Snapshot};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::{MassDeletionGuard, Proposal};

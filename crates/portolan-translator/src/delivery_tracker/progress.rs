@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use portolan_core::{Generation, Settlement, IdleProgress};
+use portolan_core::internal::IdleProgress;
+use portolan_core::{Generation, Settlement};
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {

@@ -3,8 +3,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use portolan_core::LogLimit;
-use portolan_core::internal::{catch_panic, lock};
+use portolan_core::internal::{LogLimit, catch_panic, lock};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;

@@ -96,7 +96,7 @@ impl DeniedResources {
 }
 
 /// The error of a translator for a group whose source has denied its resources, and knows no earlier ones. If the group has no
-/// snapshot, the loop treats it like [`Withheld`](crate::Withheld).
+/// snapshot, the loop treats it like [`Withheld`](crate::translator::Withheld).
 #[derive(thiserror::Error)]
 #[error("{reason}")]
 pub struct SourceDenial {

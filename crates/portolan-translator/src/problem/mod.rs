@@ -9,16 +9,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use portolan_core::internal::text::cut_middle;
 use tokio::time::Instant;
 
 pub(crate) use self::frozen::Frozen;
 use crate::report::error_text::{MAX_REASONS_LEN, first_reasons, with_causes};
-use crate::{
-    DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
-    PublishReport, UnknownGroup, consistency,
-};
+use crate::translator::UnknownGroup;
+use crate::{DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome, PublishReport, consistency};
 
 /// A reason why changes of the model do not reach a group, or do not reach the loop.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@ use std::time::Duration;
 use crate::threads::EnterScope;
 use crate::{DebounceConfig, MassDeletionGuard};
 
-/// The settings of a [`PublishLoop`](crate::PublishLoop), which its [builder](crate::PublishLoopBuilder) describes.
+/// The settings of a [`PublishLoop`](crate::publish_loop::PublishLoop), which its [builder](crate::PublishLoopBuilder) describes.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// `None` unless the user has chosen the times.

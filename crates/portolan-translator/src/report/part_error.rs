@@ -2,7 +2,7 @@ use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 
 /// The statement about a stale host or filter chain that a placeholder has replaced.
 pub(crate) const IS_CLOSED: &str =

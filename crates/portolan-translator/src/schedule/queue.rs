@@ -1,7 +1,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 
-use portolan_core::{PeerQueue, QueuePlace};
+use portolan_core::internal::{PeerQueue, QueuePlace};
 
 /// For each of its groups, a change lets about this many jobs of later and smaller changes pass.
 const PASSING_PER_GROUP: u64 = 8;

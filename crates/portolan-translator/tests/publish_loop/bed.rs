@@ -3,10 +3,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{GroupObserver, Node, Resource, SnapshotBuilder, SnapshotWriter};
-use portolan_translator::{
-    BoxError, DeliveryTracker, GroupWatch, PublishLoop, PublishLoopBuilder, PublishReport,
-    Publisher, Translator,
-};
+use portolan_translator::internal::{DeliveryTracker, GroupWatch, PublishLoop};
+use portolan_translator::{BoxError, PublishLoopBuilder, PublishReport, Publisher, Translator};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

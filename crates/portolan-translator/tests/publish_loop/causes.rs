@@ -5,9 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use portolan_core::SnapshotBuilder;
-use portolan_translator::{
-    BoxError, Gate, GateError, Proposal, PublishLoop, Publisher, WatchedGroups,
-};
+use portolan_translator::internal::{PublishLoop, WatchedGroups};
+use portolan_translator::{BoxError, Gate, GateError, Proposal, Publisher};
 
 use crate::memory_cache::MemoryCache;
 

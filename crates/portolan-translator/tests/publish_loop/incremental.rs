@@ -5,10 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Resource, Snapshot, SnapshotBuilder, SnapshotWriter};
-use portolan_translator::{
-    BoxError, Change, Extent, IncrementalTranslator, MassDeletion, Outcome, PublishLoop,
-    PublishReport, Publisher, Stage, Translator, WatchedGroups,
-};
+use portolan_translator::internal::{PublishLoop, WatchedGroups};
+use portolan_translator::{BoxError, Change, Extent, IncrementalTranslator, MassDeletion, Outcome, PublishReport, Publisher, Stage, Translator};
 use tokio::time::{advance, sleep};
 
 use crate::bed::{message, ms};

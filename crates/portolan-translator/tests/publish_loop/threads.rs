@@ -7,7 +7,8 @@ use std::sync::{Arc, Barrier, mpsc};
 use std::thread;
 
 use portolan_core::SnapshotBuilder;
-use portolan_translator::{BoxError, PublishLoop, Publisher, WatchedGroups};
+use portolan_translator::internal::{PublishLoop, WatchedGroups};
+use portolan_translator::{BoxError, Publisher};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::task::JoinSet;

@@ -1,10 +1,7 @@
 //! Tests `Publisher::wait`. The tests report the events of streams to the tracker, as a cache does.
 
 use portolan_core::{DeliverySink, Generation, Node, Settlement, ViewId};
-use portolan_translator::{
-    Change, NodeOutcome, Outcome, PublishLoop, Publishing, WaitError, WaitReport, WaitScope,
-    WatchedGroups,
-};
+use portolan_translator::{Change, NodeOutcome, Outcome, Publishing, WaitError, WaitReport, WaitScope};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{advance, sleep};
 
@@ -256,14 +253,4 @@ async fn the_wait_returns_an_error_when_the_loop_ends() {
     assert!(matches!(waiting.await.unwrap(), Err(WaitError::Closed(_))));
     let again = bed.publisher.wait(WaitScope::all(), ms(1)).await;
     assert!(matches!(again, Err(WaitError::Closed(_))));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_wait_without_a_tracker_returns_an_error() {
-    let bed = Bed::new();
-    let cache = bed.cache.clone();
-    let (publisher, _loop) =
-        PublishLoop::builder(bed.translator(), cache, WatchedGroups::none()).build();
-    let waited = publisher.wait(WaitScope::all(), ms(1)).await;
-    assert!(matches!(waited, Err(WaitError::Untracked)));
 }

@@ -4,7 +4,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use portolan_core::{GroupObserver, Node, Peer, SnapshotBuilder};
-use portolan_translator::{BoxError, Change, GroupWatch, Outcome, PublishLoop, Publisher};
+use portolan_translator::internal::{GroupWatch, PublishLoop};
+use portolan_translator::{BoxError, Change, Outcome, Publisher};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::{JoinHandle, spawn_blocking, yield_now};
 use tokio::time::advance;

@@ -22,7 +22,6 @@ pub(crate) struct Directory {
 pub(crate) type Listing = BTreeMap<PathBuf, Stamp>;
 
 /// Changes with the content of a file.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stamp {
     len: u64,

@@ -18,7 +18,7 @@
 //! # }
 //! ```
 
-mod listing;
+pub(crate) mod listing;
 #[cfg(test)]
 mod tests;
 
@@ -34,8 +34,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::directory::listing::Directory;
-#[doc(hidden)]
-pub use crate::directory::listing::Stamp;
 
 /// The content of each file, by its path relative to the directory.
 pub type Files = BTreeMap<PathBuf, Vec<u8>>;

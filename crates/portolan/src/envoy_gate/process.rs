@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use portolan_core::internal::quoted_secrets::without_quoted_secrets;
 use portolan_core::internal::text::cut_middle;
-use portolan_files::secret_values;
+use portolan_files::internal::secret_values;
 use portolan_types::envoy::config::bootstrap::v3::Bootstrap;
 use prost::Name as _;
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use portolan_steering::Load;
+use portolan_steering::internal::Load;
 
 use super::sample::{Requests, Sample};
 

@@ -20,7 +20,8 @@ use std::time::Duration;
 
 use portolan_core::internal::lock;
 use portolan_server::LoadReports;
-use portolan_steering::{Canary, ConfigId, Load, LoadExchange};
+use portolan_steering::internal::{Load, LoadExchange};
+use portolan_steering::{Canary, ConfigId};
 use tokio::sync::broadcast::{self, error::RecvError};
 use tokio::time::{Instant, sleep, timeout_at};
 

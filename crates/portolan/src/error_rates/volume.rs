@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_steering::NodeLoad;
+use portolan_steering::internal::NodeLoad;
 use tokio::time::Instant;
 
 use super::errors::{SIGNIFICANT, deviance};

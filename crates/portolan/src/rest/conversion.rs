@@ -3,7 +3,7 @@
 use std::num::NonZero;
 use std::thread::available_parallelism;
 
-use portolan_server::Blocking;
+use portolan_server::internal::Blocking;
 
 /// The size of a request's JSON up to which it is read at once. The first requests of most Envoys are smaller.
 const SMALL_REQUEST: usize = 256 * 1024;

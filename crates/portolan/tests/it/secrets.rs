@@ -7,9 +7,8 @@ use std::time::Duration;
 use portolan::cache::{LinearCache, SnapshotCache};
 use portolan::core::well_known::SECRET;
 use portolan::core::{NodeId, Publication, ResourceSet, Selection, Snapshot, View};
-use portolan::engine::{
-    DeltaRequest, Request, Scope, Session, SessionConfig, SotwRequest, Variant,
-};
+use portolan::engine::internal::{DeltaRequest, Request, Scope, Session, SotwRequest};
+use portolan::engine::{SessionConfig, Variant};
 use portolan::resources::{TypedResource, build};
 use portolan::types::Any;
 use portolan::types::envoy::config::core::v3::DataSource;

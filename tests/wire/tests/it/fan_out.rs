@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use portolan::core::{Resource, SnapshotBuilder, encoded_chunks, well_known::CLUSTER};
+use portolan::core::internal::encoded_chunks;
+use portolan::core::{Resource, SnapshotBuilder, well_known::CLUSTER};
 use portolan_tests::{Delta, Sotw, TestControlPlane, TestError, connect};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

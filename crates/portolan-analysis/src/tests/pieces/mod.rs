@@ -7,7 +7,8 @@ mod random;
 mod request;
 mod trust;
 
-use portolan_core::{NoReferences, Resource, Snapshot};
+use portolan_core::internal::NoReferences;
+use portolan_core::{Resource, Snapshot};
 
 use super::*;
 use crate::pieces::{Piece, PieceChange, Pieces, ReadMode, STAND_IN};

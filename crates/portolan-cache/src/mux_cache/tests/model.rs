@@ -2,8 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Mutex;
 
-use portolan_core::internal::lock;
-use portolan_core::{Generation, NodeId, ResourceError, ValueId};
+use portolan_core::internal::{lock, ValueId};
+use portolan_core::{Generation, NodeId, ResourceError};
 use proptest::prelude::*;
 
 use super::*;

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use portolan_core::well_known::{ENDPOINT, ROUTE};
-use portolan_core::{
-    DeliverySink, Generation, Publication, IdleProgress, SubscriptionChange, TurnEnd, TypeUrl,
-};
+use portolan_core::internal::IdleProgress;
+use portolan_core::{DeliverySink, Generation, Publication, SubscriptionChange, TurnEnd, TypeUrl};
 use proptest::prelude::*;
 
 use super::super::wake_order::MAX_BEHIND;

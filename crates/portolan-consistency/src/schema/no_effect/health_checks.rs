@@ -1,6 +1,6 @@
 //! Health checks that healthy endpoints fail. If all endpoints fail, Envoy panics and uses them all, so the check has no effect.
 
-use portolan_resources::build::is_valid_host_header;
+use portolan_resources::internal::is_valid_host_header;
 
 use super::fault::Fault;
 use super::fields::{

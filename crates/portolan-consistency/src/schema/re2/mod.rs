@@ -33,7 +33,7 @@ impl RegexLimit {
 
     /// 32,768: the limit in the bootstraps of [`build::bootstrap`](portolan_resources::build::bootstrap) and of the command
     /// `portolan bootstrap`.
-    pub const RAISED: Self = Self(portolan_resources::build::RAISED_REGEX_LIMIT);
+    pub const RAISED: Self = Self(portolan_resources::internal::RAISED_REGEX_LIMIT);
 
     /// The limit that your own bootstrap sets.
     #[must_use]

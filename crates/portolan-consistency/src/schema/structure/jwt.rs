@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use portolan_core::REDACTED;
+use portolan_core::internal::REDACTED;
 
 use super::body::{Body, NamedField};
 use super::formats::{ENTRY_KEY, ENTRY_VALUE};

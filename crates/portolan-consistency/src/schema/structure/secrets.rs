@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use portolan_core::REDACTED;
+use portolan_core::internal::REDACTED;
 
 use super::body::{Body, NamedField};
 use super::reporter::Reporter;

@@ -38,7 +38,7 @@ pub(super) fn inline(source: Body<'_>) -> Option<&[u8]> {
 }
 
 pub(in crate::schema) fn duration(duration: Body<'_>, reporter: &mut Reporter<'_>) {
-    const MAX_SECONDS: i64 = portolan_resources::build::MAX_DURATION_SECONDS as i64;
+    const MAX_SECONDS: i64 = portolan_resources::internal::MAX_DURATION_SECONDS as i64;
     let (seconds, nanos) = duration.as_duration();
     if seconds < 0 || nanos < 0 {
         reporter.envoy("", "must not be negative", "use 0s or more");

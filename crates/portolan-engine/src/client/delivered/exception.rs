@@ -1,7 +1,8 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use portolan_core::{Identity, Name, Resource, ResourceFailure, Version};
+use portolan_core::internal::Identity;
+use portolan_core::{Name, Resource, ResourceFailure, Version};
 
 use crate::subscription::Subscription;
 

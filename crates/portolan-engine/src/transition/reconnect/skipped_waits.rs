@@ -3,7 +3,8 @@
 //! Each resumed cluster gets its endpoints again, so the answers of a new stream do not show which clusters are active. The report of
 //! the client does: Envoy requests clusters only while none is warming (`ClusterManagerImpl::updateClusterCounts`).
 
-use portolan_core::{Name, NewReference, ReadyWhen, ResourceSet};
+use portolan_core::internal::NewReference;
+use portolan_core::{Name, ReadyWhen, ResourceSet};
 
 use crate::StepAsideReason::Reconnect;
 use crate::transition::changes::{ChangedTypes, TypeChange};

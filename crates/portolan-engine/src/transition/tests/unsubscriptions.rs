@@ -10,7 +10,10 @@ use portolan_core::well_known::{CLUSTER, ROUTE};
 use portolan_core::{Publication, TypeUrl, View};
 
 use super::bed::{Words, snapshot};
-use crate::{DeltaRequest, Event, Scope, Session, SessionConfig, Variant};
+use crate::message::DeltaRequest;
+use crate::config::Scope;
+use crate::session::Session;
+use crate::{Event, SessionConfig, Variant};
 
 #[derive(Debug)]
 struct Fixed(Publication);

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use portolan_core::REDACTED;
+use portolan_core::internal::REDACTED;
 use portolan_core::internal::text::abbreviate;
 
 use crate::encode::Encoder;

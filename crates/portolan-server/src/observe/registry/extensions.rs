@@ -23,7 +23,6 @@ const MAX_TYPES: usize = 4096;
 const MAX_BYTES: usize = 256 * 1024;
 
 /// The types of the configurations of a client's extensions.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ExtensionTypes {
     id: u64,
@@ -45,7 +44,6 @@ impl ExtensionTypes {
 }
 
 /// The connected nodes of a group that have the same extensions.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ExtensionCohort {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use portolan_core::internal::{NodeStreams, StreamKind, lock};
 use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{Node, TypeUrl};
-use portolan_engine::Arrival;
+use portolan_engine::internal::Arrival;
 
 use super::StreamProgress;
 use super::commands::{Commands, Inspection, Mailbox};

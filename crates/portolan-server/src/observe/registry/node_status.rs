@@ -1,10 +1,8 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::internal::StreamKind;
-use portolan_core::{
-    Generation, MissingResource, MissingSecret, Node, Settlement, TypeUrl, WaitingHost,
-};
+use portolan_core::internal::{StreamKind, MissingResource, MissingSecret, WaitingHost};
+use portolan_core::{Generation, Node, Settlement, TypeUrl};
 
 use super::{Index, Slot, StreamProgress, TypeStatus};
 use crate::StreamInfo;

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use portolan_core::well_known::SECRET;
-use portolan_core::{
-    Blame, DeliveryRecord, MissingResource, MissingSecret, RejectedResource, Settlement, Snapshot,
-    TurnEnd, TypeUrl, WaitingHost,
-};
+use portolan_core::internal::{Blame, DeliveryRecord, MissingResource, MissingSecret, WaitingHost};
+use portolan_core::{RejectedResource, Settlement, Snapshot, TurnEnd, TypeUrl};
 
 use super::secret_files::names_files;
 

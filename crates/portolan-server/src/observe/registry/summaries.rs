@@ -9,7 +9,8 @@ use super::{Index, NodeStatus, Slot, StatusRegistry};
 /// therefore costs a fraction of [`StatusRegistry::nodes`].
 ///
 /// ```
-/// use portolan_server::{NodeSummaries, XdsServer};
+/// use portolan_server::internal::NodeSummaries;
+/// use portolan_server::XdsServer;
 ///
 /// fn count_subscriptions(xds: &XdsServer, summaries: &mut NodeSummaries<usize>) -> usize {
 ///     summaries.update(xds.status(), |node| node.types().count()).sum()

@@ -11,9 +11,9 @@ use super::StatusRegistry;
 const ORIGINAL_DST: u64 = 4;
 const ORIGINAL_DST_EXTENSION: &[u8] = b"envoy.cluster.original_dst";
 
+#[doc(hidden)]
 impl StatusRegistry {
     /// The names of the `ORIGINAL_DST` clusters in a set.
-    #[doc(hidden)]
     #[must_use]
     pub fn unreported_clusters(clusters: &ResourceSet) -> Vec<Name> {
         let unreported = clusters.iter().filter(|cluster| is_original_dst(cluster));
@@ -21,13 +21,11 @@ impl StatusRegistry {
     }
 
     /// Notes that the health check of rollouts reads the load reports of this server.
-    #[doc(hidden)]
     pub fn note_error_rate_check(&self) {
         self.has_error_rate_check.store(true, Ordering::Relaxed);
     }
 
     /// Whether [such a check](Self::note_error_rate_check) exists.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_error_rate_check(&self) -> bool {
         self.has_error_rate_check.load(Ordering::Relaxed)

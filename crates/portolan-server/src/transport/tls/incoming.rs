@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
-use portolan_core::LogLimit;
+use portolan_core::internal::LogLimit;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::rustls;
 use tokio_rustls::server::TlsStream;

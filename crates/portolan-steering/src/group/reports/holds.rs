@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use portolan_core::Withheld;
+use portolan_core::internal::Withheld;
 
 use super::notices::{Notice, update_notice};
 use crate::configuration::ConfigId;

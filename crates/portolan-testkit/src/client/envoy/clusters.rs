@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_engine::Response;
+use portolan_engine::internal::Response;
 
 use super::providers::{Key, Providers, hash};
 use crate::client::validator::Validator;

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_engine::{ErrorDetail, Request, Response, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::{ErrorDetail, Variant};
 
 use self::clusters::Clusters;
 use self::listeners::Listeners;

@@ -82,7 +82,7 @@ fn put<const N: usize>(bed: &Bed, names: [&'static str; N], body: &'static str) 
 
 /// The names in each response after the first.
 fn names_after_first(pair: &Pair<PlainClient>) -> Vec<Vec<String>> {
-    let names = |response: &portolan_engine::Response| {
+    let names = |response: &portolan_engine::internal::Response| {
         let names = response.resources.iter().map(|r| r.name().to_string());
         names.collect()
     };

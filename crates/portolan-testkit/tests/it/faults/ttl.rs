@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portolan_core::Node;
 use portolan_core::well_known::{ROUTE, RUNTIME};
-use portolan_engine::Response;
+use portolan_engine::internal::Response;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, Setup};
 

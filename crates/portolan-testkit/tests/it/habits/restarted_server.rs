@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use portolan_core::Node;
-use portolan_engine::Claims;
+use portolan_engine::internal::Claims;
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, TestSource};
 

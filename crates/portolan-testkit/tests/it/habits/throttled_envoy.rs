@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use portolan_core::Node;
-use portolan_engine::{Event, Request, Response, SotwRequest, Variant};
+use portolan_engine::internal::{Request, Response, SotwRequest};
+use portolan_engine::{Event, Variant};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, Setup, TestSource, fixture};
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use portolan_cache::{LinearCache, LinearCacheWriter};
 use portolan_core::well_known::VIRTUAL_HOST;
 use portolan_core::{ResourceError, TypeUrl};
-use portolan_engine::Response;
+use portolan_engine::internal::Response;
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource};
 
 use crate::identifiers::Op;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portolan_core::Name;
-use portolan_engine::{DeltaRequest, ErrorDetail, Reason, Request, Response, SotwRequest, Variant};
+use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
+use portolan_engine::{ErrorDetail, Reason, Variant};
 
 use crate::model::content::{Content, Contents, KINDS, Missing, Quality, name, number, resource};
 

@@ -8,7 +8,8 @@ use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use portolan_core::View;
-use portolan_engine::{Event, Reason, Scope, Session, SessionConfig};
+use portolan_engine::internal::{Scope, Session};
+use portolan_engine::{Event, Reason, SessionConfig};
 
 use crate::model::checker::{Checker, RequestEvent, Rules, Unacked, Versions};
 use crate::model::content::TYPES;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::{ResourceTypes, SotwMode};
-use portolan_engine::{Limits, Scope, SessionConfig, Transitions, Variant};
+use portolan_engine::internal::Scope;
+use portolan_engine::{Limits, SessionConfig, Transitions, Variant};
 use portolan_testkit::Setup;
 
 use crate::model::checker::{Rules, Versions};

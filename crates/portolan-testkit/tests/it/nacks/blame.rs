@@ -7,15 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, Blame};
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
-use portolan_core::{
-    Blame, Name, Node, Publication, Resource, Snapshot, TurnEnd, TypeUrl, Version, View,
-};
-use portolan_engine::{
-    ClientFeatures, DeltaRequest, ErrorDetail, Request, Response, Scope, Session, SessionConfig,
-    SotwRequest, Variant,
-};
+use portolan_core::{Name, Node, Publication, Resource, Snapshot, TurnEnd, TypeUrl, Version, View};
+use portolan_engine::internal::{DeltaRequest, Request, Response, Scope, Session, SotwRequest};
+use portolan_engine::{ClientFeatures, ErrorDetail, SessionConfig, Variant};
 use portolan_testkit::fixture::{self, FixtureReferences};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{EXTENSION_CONFIG, SECRET};
 use portolan_core::{Node, Resource, TypeUrl};
-use portolan_engine::{ErrorDetail, Event, Request, Response, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::{ErrorDetail, Event, Variant};
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{Client, Pair, PlainClient, Setup, TestSource};
 

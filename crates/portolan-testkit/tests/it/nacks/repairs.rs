@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, SECRET};
 use portolan_core::{Name, Node, Resource, TypeUrl};
-use portolan_engine::{ErrorDetail, Event, Request, Response, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::{ErrorDetail, Event, Variant};
 use portolan_testkit::fixture::{Fixture, extension_config, secret, static_cluster, tcp_listener};
 use portolan_testkit::{Client, Pair, PlainClient, Setup, TestSource};
 

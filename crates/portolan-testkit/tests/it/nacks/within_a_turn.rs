@@ -5,12 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, Blame};
 use portolan_core::well_known::{ROUTE, SECRET};
-use portolan_core::{Blame, Name, Node, Publication, Snapshot, TurnEnd, TypeUrl, View};
-use portolan_engine::{
-    ClientFeatures, ErrorDetail, Response, Scope, Session, SotwRequest, Variant,
-};
+use portolan_core::{Name, Node, Publication, Snapshot, TurnEnd, TypeUrl, View};
+use portolan_engine::internal::{Response, Scope, Session, SotwRequest};
+use portolan_engine::{ClientFeatures, ErrorDetail, Variant};
 use portolan_testkit::fixture;
 
 #[derive(Debug)]

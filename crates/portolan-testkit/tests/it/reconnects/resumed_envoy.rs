@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portolan_core::Node;
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
-use portolan_engine::Claims;
+use portolan_engine::internal::Claims;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 

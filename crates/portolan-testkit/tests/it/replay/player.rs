@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{ResourceType, ResourceTypes, SotwMode, TypeUrl};
-use portolan_engine::{ClientFeatures, DeltaRequest, ErrorDetail, Scope, SotwRequest, Transitions};
+use portolan_engine::internal::{DeltaRequest, Scope, SotwRequest};
+use portolan_engine::{ErrorDetail, Transitions};
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource};
 
@@ -110,7 +111,7 @@ impl Player {
         let config = Setup::default_config().with_transitions(Transitions::Ordered);
         let setup = Setup::default().with_config(config).with_scope(scope);
         // Each delta trace is from Envoy.
-        let setup = setup.with_features(|node| ClientFeatures::of(node).without_first_response());
+        let setup = setup.omitting_first_response();
         let stream = Stream {
             pair: Pair::open(client.without_acks(), &self.source, setup),
             nonces: BTreeMap::new(),
@@ -416,7 +417,7 @@ impl Stream {
     }
 
     /// The EDS names whose endpoints must follow a response with clusters.
-    fn update_clusters(&mut self, response: &portolan_engine::Response) -> BTreeSet<String> {
+    fn update_clusters(&mut self, response: &portolan_engine::internal::Response) -> BTreeSet<String> {
         let mut due = BTreeSet::new();
         for cluster in response.resources.iter() {
             let (name, version) = (cluster.name().to_string(), cluster.version().as_str());

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Publication, Resource, Snapshot};
-use portolan_engine::Response;
+use portolan_engine::internal::Response;
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, TestSource, fixture};
 
 fn clients() -> [PlainClient; 2] {
@@ -190,8 +190,8 @@ fn c142_c143_responses_contain_the_encoded_resources_unchanged() {
     let publication = Publication::first(snapshot.clone());
     assert_eq!(publication.generation().get(), 1);
     for (client, form) in clients().into_iter().zip([
-        portolan_core::EntryForm::Sotw,
-        portolan_core::EntryForm::Delta,
+        portolan_core::internal::EntryForm::Sotw,
+        portolan_core::internal::EntryForm::Delta,
     ]) {
         let mut pair = Pair::new(client, &source);
         pair.client.subscribe(&CLUSTER, []);

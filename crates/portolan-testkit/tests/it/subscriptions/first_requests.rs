@@ -9,7 +9,8 @@ use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
 use portolan_core::{
     Facts, Name, Publication, ReadyWhen, Reference, References, Snapshot, TypeUrl, View,
 };
-use portolan_engine::{DeltaRequest, Event, Scope, Session, SessionConfig, SotwRequest, Variant};
+use portolan_engine::internal::{DeltaRequest, Scope, Session, SotwRequest};
+use portolan_engine::{Event, SessionConfig, Variant};
 use portolan_testkit::fixture;
 
 const LEN: usize = 200;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{ResourceTypes, TypeUrl};
-use portolan_engine::{Event, Limits, ProtocolError, Scope, Variant};
+use portolan_engine::internal::Scope;
+use portolan_engine::{Event, Limits, ProtocolError, Variant};
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource, fixture};
 
 fn limited(client: PlainClient, limits: Limits) -> Pair<PlainClient> {

@@ -2,7 +2,8 @@
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE, VIRTUAL_HOST};
 use portolan_core::{ResourceTypes, Snapshot};
-use portolan_engine::{Event, Scope, Variant};
+use portolan_engine::internal::Scope;
+use portolan_engine::{Event, Variant};
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource, fixture};
 
 fn with_route_configuration() -> (TestSource, Pair<PlainClient>) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use portolan_engine::Claims;
+use portolan_engine::internal::Claims;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, Pair, TestSource};
 

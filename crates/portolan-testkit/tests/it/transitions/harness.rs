@@ -3,7 +3,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use portolan_core::{Name, Snapshot, TypeUrl};
-use portolan_engine::{Event, Request, Response, SafeTimes, StepAsideReason, Transitions, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::{Event, SafeTimes, StepAsideReason, Transitions, Variant};
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 use proptest::prelude::ProptestConfig;

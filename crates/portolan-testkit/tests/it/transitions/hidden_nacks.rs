@@ -1,6 +1,6 @@
 //! Envoy NACKs a route configuration and then ACKs another one. In SotW, its version then covers both.
 
-use portolan_engine::Claims;
+use portolan_engine::internal::Claims;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, Pair, TestSource};
 

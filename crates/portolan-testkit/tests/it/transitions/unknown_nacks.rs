@@ -2,7 +2,7 @@
 //!
 //! These NACKs list no names or are lost, so the server cannot confirm the applied part. In delta, only the full re-send repairs that.
 
-use portolan_engine::Claims;
+use portolan_engine::internal::Claims;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{EnvoyMux, TestSource};
 

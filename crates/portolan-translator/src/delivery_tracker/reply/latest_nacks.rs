@@ -1,6 +1,6 @@
 //! The NACKs of a stream as its client has sent them.
 //!
-//! The session's [record](portolan_core::DeliveryRecord) follows each NACK, and decides which resources the client rejects. The
+//! The session's [record](portolan_core::internal::DeliveryRecord) follows each NACK, and decides which resources the client rejects. The
 //! NACKs themselves fill two gaps:
 //!
 //! - A wait needs the messages of a settlement, but later records omit a resource whose correction is in flight.

@@ -2,7 +2,8 @@
 
 use portolan_analysis::pieces::Piece;
 use portolan_core::well_known::ROUTE;
-use portolan_core::{Blame, DeliveryRecord, RejectedResource, Resource, Snapshot, WaitingHost};
+use portolan_core::internal::{Blame, DeliveryRecord, WaitingHost};
+use portolan_core::{RejectedResource, Resource, Snapshot};
 
 use super::*;
 use crate::delivery_tracker::CountedNacks;

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use portolan_core::{Blame, Name, RejectedResource, Resource, TurnEnd, TypeUrl};
+use portolan_core::internal::Blame;
+use portolan_core::{Name, RejectedResource, Resource, TurnEnd, TypeUrl};
 
 use super::outcome::Rejection;
 use super::target::Target;

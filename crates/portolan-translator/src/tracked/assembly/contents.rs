@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portolan_analysis::pieces::Piece;
-use portolan_core::{Lookup, Pool, Resource, Snapshot, SnapshotBuilder};
+use portolan_core::internal::Pool;
+use portolan_core::{Lookup, Resource, Snapshot, SnapshotBuilder};
 
 use crate::tracked::graph::run::is_same;
 use crate::tracked::{Key, key_of};

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use portolan_core::{Name, Pool, Snapshot, TypeUrl};
+use portolan_core::internal::Pool;
+use portolan_core::{Name, Snapshot, TypeUrl};
 
 use super::contents::Contents;
 use super::inclusions::{Inclusion, Inclusions};

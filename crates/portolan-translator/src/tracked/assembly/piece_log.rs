@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use portolan_analysis::pieces::{Piece, PieceChange, Pieces};
-use portolan_core::internal::lock;
+use portolan_core::internal::{lock, NoReferences, ValueId};
 use portolan_core::well_known::{LISTENER, ROUTE};
-use portolan_core::{Generation, Name, NoReferences, Snapshot, ValueId};
+use portolan_core::{Generation, Name, Snapshot};
 
 use super::contents::entry;
 use crate::delivery_tracker::{Culprit, Window};

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 
-use portolan_core::internal::{FastHasher, lock, unpoisoned};
-use portolan_core::{Pool, SnapshotBuilder};
+use portolan_core::internal::{FastHasher, lock, unpoisoned, Pool};
+use portolan_core::SnapshotBuilder;
 
 use self::lagging::LaggingGroups;
 use self::reads::{Expiry, Index, Reads};

@@ -6,9 +6,9 @@
 
 use portolan_analysis::pieces::Piece;
 use portolan_core::internal::field_numbers::secret;
-use portolan_core::internal::{is_confidential, protobuf};
+use portolan_core::internal::{is_confidential, protobuf, without_secrets};
 use portolan_core::well_known::SECRET;
-use portolan_core::{Resource, Snapshot, without_secrets};
+use portolan_core::{Resource, Snapshot};
 
 use super::holds::Holds;
 use crate::resource_types::Types;

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_core::{Resource, SnapshotBuilder, SnapshotWriter};
-use portolan_translator::{
-    BoxError, Change, Outcome, PublishLoop, PublishReport, Publisher, WatchedGroups,
-};
+use portolan_translator::internal::{PublishLoop, WatchedGroups};
+use portolan_translator::{BoxError, Change, Outcome, PublishReport, Publisher};
 
 use crate::memory_cache::MemoryCache;
 

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use portolan::core::{
-    Blame, Delivery, DeliveryOutcome, DeliveryRecord, DeliverySink, RejectedResource, Settlement,
-    Snapshot, TurnEnd, TypeUrl, Version, ViewId,
-};
+use portolan::core::internal::{Blame, DeliveryRecord};
+use portolan::core::{Delivery, DeliveryOutcome, DeliverySink, RejectedResource, Settlement, Snapshot, TurnEnd, TypeUrl, Version, ViewId};
 use portolan::prelude::*;
 use portolan::tracked::{Tables, Tracked};
-use portolan::translator::{DeliveryTracker, PublishLoop, WatchedGroups};
+use portolan::translator::internal::{DeliveryTracker, PublishLoop, WatchedGroups};
 
 use super::bed::{ROUTE, ROUTES, SERVICE, SLICES, group, model};
 

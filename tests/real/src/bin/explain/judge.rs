@@ -5,9 +5,8 @@ use std::net::SocketAddr;
 
 use portolan_core::Snapshot;
 use portolan_core::well_known::LISTENER;
-use portolan_explain::{
-    Evaluator, HttpRequest, RequestChange, RequestChangeKind as Kind, ShadowSearch,
-};
+use portolan_explain::internal::ShadowSearch;
+use portolan_explain::{Evaluator, HttpRequest, RequestChange, RequestChangeKind as Kind};
 use portolan_harness::TestError;
 use serde_json::{Value, json};
 

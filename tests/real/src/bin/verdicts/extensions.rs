@@ -5,7 +5,7 @@ use std::path::Path;
 
 use portolan::core::Snapshot;
 use portolan::envoy_gate::{EnvoyGate, Verdict};
-use portolan_files::missing_extensions;
+use portolan_files::internal::missing_extensions;
 use portolan_tests::{Envoy, TestError, ensure};
 use serde_json::Value;
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::ENDPOINT;
 use portolan_core::{ResourceType, ResourceTypes};
-use portolan_engine::{Event, Limits, Scope, SessionConfig, Variant};
+use portolan_engine::internal::Scope;
+use portolan_engine::{Event, Limits, SessionConfig, Variant};
 use portolan_testkit::{Pair, PlainClient, Setup};
 
 use self::ops::{apply, publish_again};

@@ -6,7 +6,8 @@ use portolan_core::well_known::{
     VIRTUAL_HOST,
 };
 use portolan_core::{Resource, ResourceBuilder, Snapshot, TypeUrl};
-use portolan_engine::{DeltaRequest, ErrorDetail, Request, SotwRequest, Variant};
+use portolan_engine::internal::{DeltaRequest, Request, SotwRequest};
+use portolan_engine::{ErrorDetail, Variant};
 use portolan_testkit::PlainClient;
 
 use super::World;

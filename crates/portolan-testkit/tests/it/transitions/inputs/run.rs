@@ -6,7 +6,8 @@ use std::time::Duration;
 use portolan_cache::{SnapshotCache, SnapshotCacheWriter};
 use portolan_core::well_known::{RUNTIME, SECRET};
 use portolan_core::{Node, NodeId, Resource, Selection, Snapshot};
-use portolan_engine::{Event, Request, Response, SessionConfig, Transitions, Variant};
+use portolan_engine::internal::{Request, Response};
+use portolan_engine::{Event, SessionConfig, Transitions, Variant};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux, Pair, PlainClient, Setup};
 
 use super::encoding::messages;
