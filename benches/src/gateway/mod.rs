@@ -46,7 +46,7 @@ enum Input {
 
 impl Gateway {
     /// Long enough for the drain time of a listener.
-    pub const WHOLE_TRANSITION: Duration = Duration::from_secs(3600);
+    pub const WHOLE_TRANSITION: Duration = Duration::from_hours(1);
 
     /// Publishes `size` services, and delivers them to both streams.
     #[must_use]

@@ -33,7 +33,7 @@ use crate::wrong_port::WrongPortLog;
 /// Longer than the default interval of Prometheus, so that a scrape does not meet a closing connection.
 const MAX_IDLE: Duration = Duration::from_secs(75);
 /// The further time for a slow client to read the end of its last response.
-const GRACE: Duration = Duration::from_secs(300);
+const GRACE: Duration = Duration::from_mins(5);
 
 /// Serves HTTP/1.1 and HTTP/2 until the future is dropped. Each request has a [`ConnectInfo`] with a [`SocketAddr`], and tonic's
 /// `TcpConnectInfo`, which also has the address of the server.
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     struct InMemory(UnboundedReceiver<DuplexStream>);
 

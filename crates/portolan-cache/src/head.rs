@@ -131,6 +131,8 @@ fn same_labels(a: &Snapshot, b: &Snapshot) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -138,7 +140,7 @@ mod tests {
         let head = Head::default().enter(Snapshot::empty()).0.unwrap();
         let urgent = Snapshot::empty().urgent();
         let (next, published) = head.enter(urgent.clone());
-        assert!(matches!(published, Published::Changed(_)));
+        assert_matches!(published, Published::Changed(_));
         assert!(next.unwrap().enter(urgent).0.is_none());
     }
 

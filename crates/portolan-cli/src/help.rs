@@ -57,6 +57,8 @@ pub(crate) fn examples_of(subcommand: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use clap::{CommandFactory as _, Parser as _};
 
     use super::*;
@@ -66,7 +68,7 @@ mod tests {
         let command = crate::Command::command();
         for subcommand in command.get_subcommands().filter(|own| !own.is_hide_set()) {
             let examples = examples_of(subcommand.get_name());
-            assert!(matches!(examples.len(), 1 | 2), "{subcommand}");
+            assert_matches!(examples.len(), 1 | 2, "{subcommand}");
             for line in examples {
                 let words = line.split(' ').take_while(|word| *word != ">");
                 let parsed = crate::Command::try_parse_from(words);

@@ -173,6 +173,8 @@ impl fmt::Display for ResourceFailure {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::well_known::CLUSTER;
     use crate::resource::EntryForm;
@@ -187,7 +189,7 @@ mod tests {
         let refused = ResourceFailure::from_code(0, "fine").unwrap_err();
         assert_eq!(refused, ResourceError::NoFailure { code: 0 });
         let unnamed = Resource::failed(CLUSTER, "", ResourceFailure::not_found(""));
-        assert!(matches!(unnamed, Err(ResourceError::Unnamed { .. })));
+        assert_matches!(unnamed, Err(ResourceError::Unnamed { .. }));
     }
 
     #[test]

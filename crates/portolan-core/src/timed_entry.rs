@@ -178,7 +178,7 @@ mod tests {
         let entry = heartbeat_entry(
             &"a".into(),
             &"7".into(),
-            Duration::from_secs(300),
+            Duration::from_mins(5),
             EntryForm::Delta,
         );
         assert_eq!(

@@ -151,6 +151,8 @@ fn version_of(selection: &Selection, set: &ResourceSet) -> Version {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use bytes::Bytes;
     use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
     use portolan_core::{Resource, ResourceFailure, ResourceTypes, Snapshot, TypeUrl};
@@ -308,14 +310,14 @@ mod tests {
         let config = SessionConfig::default().with_limits(limits);
         let error = |request: &SotwRequest| Fetch::new(request, &scope, &config).unwrap_err();
         let wrong = error(&request(LISTENER.as_str(), &[], ""));
-        assert!(matches!(wrong, ProtocolError::WrongType { .. }));
+        assert_matches!(wrong, ProtocolError::WrongType { .. });
         let many = error(&request("", &["a", "b"], ""));
-        assert!(matches!(many, ProtocolError::TooManyNames { max: 1, .. }));
+        assert_matches!(many, ProtocolError::TooManyNames { max: 1, .. });
         assert!(Fetch::new(&request("", &["abc"], ""), &scope, &config).is_ok());
         let long = error(&request("", &["long"], ""));
-        assert!(matches!(long, ProtocolError::NamesTooLong { max: 3, .. }));
+        assert_matches!(long, ProtocolError::NamesTooLong { max: 3, .. });
         let mut garbled = request("", &[], "");
         garbled.names.push(Bytes::from_static(b"\xff"));
-        assert!(matches!(error(&garbled), ProtocolError::InvalidText { .. }));
+        assert_matches!(error(&garbled), ProtocolError::InvalidText { .. });
     }
 }

@@ -99,7 +99,7 @@ enum LocationStep<'p> {
 }
 
 fn first_step(path: &str) -> Option<(LocationStep<'_>, &str)> {
-    let path = path.strip_prefix('.').unwrap_or(path);
+    let path = path.trim_prefix('.');
     let Some(inner) = path.strip_prefix('[') else {
         let (name, rest) = path.split_at(path.find(['.', '[']).unwrap_or(path.len()));
         return (!name.is_empty()).then_some((LocationStep::Name(name), rest));

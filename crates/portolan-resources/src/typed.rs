@@ -109,6 +109,8 @@ impl AddTyped for SnapshotBuilder {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use portolan_core::Snapshot;
     use prost::Name;
 
@@ -153,6 +155,6 @@ mod tests {
     #[test]
     fn adding_a_message_without_a_name_fails() {
         let error = Snapshot::builder().add(&Cluster::default()).unwrap_err();
-        assert!(matches!(error, ResourceError::Unnamed { .. }));
+        assert_matches!(error, ResourceError::Unnamed { .. });
     }
 }

@@ -74,7 +74,7 @@ impl Default for Config {
                 interval: Duration::ZERO,
             },
             max_stream_age: None,
-            stall_after: Duration::from_secs(120),
+            stall_after: Duration::from_mins(2),
             fetch_hold: Duration::from_millis(800),
             drain_window: Duration::ZERO,
         }

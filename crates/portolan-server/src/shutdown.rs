@@ -104,7 +104,7 @@ mod tests {
     async fn a_shorter_window_also_applies_to_waiting_streams() {
         let drain = Drain::new();
         let mut watch = drain.watch(1);
-        drain.start(Duration::from_secs(3600));
+        drain.start(Duration::from_hours(1));
         let begin = Instant::now();
         let shorten = async {
             tokio::task::yield_now().await;

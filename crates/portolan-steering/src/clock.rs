@@ -120,7 +120,7 @@ fn uptime() -> Duration {
 mod tests {
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     #[test]
     fn the_time_follows_a_step_of_the_wall_clock_in_both_directions() {

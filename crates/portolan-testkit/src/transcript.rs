@@ -192,7 +192,7 @@ impl Transcript {
 
     fn version(&mut self, url: &TypeUrl, version: &str) -> String {
         // The mark of complete responses is no part of the content's version.
-        let version = version.strip_suffix('*').unwrap_or(version);
+        let version = version.trim_suffix('*');
         if !is_hash(version) {
             return version.to_owned();
         }

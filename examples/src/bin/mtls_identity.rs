@@ -24,7 +24,7 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 /// The prefix of all proxy identities.
 const PROXIES: &str = "spiffe://example.org/proxy/";
 
-const LIFETIME: Duration = Duration::from_secs(3600);
+const LIFETIME: Duration = Duration::from_hours(1);
 
 #[derive(Debug)]
 struct OwnNodeOnly;

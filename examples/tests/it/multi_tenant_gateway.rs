@@ -187,7 +187,7 @@ fn a_request_on_the_connection_of_another_host_gets_421() {
         exchange(&gateway.admin, &target, &[], "")
     };
     // The configuration is served after its write to the disk.
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while !explain("shop.example").contains("shop/web") {
         assert!(Instant::now() < deadline, "{}", explain("shop.example"));
         sleep(Duration::from_millis(20));
@@ -241,7 +241,7 @@ fn a_path_parameter_does_not_pass_a_deny_rule() {
         exchange(&gateway.admin, &target, &[], "").contains("shop/web")
     };
     // The configuration is served after its write to the disk.
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while !is_forwarded("/cart") && Instant::now() < deadline {
         sleep(Duration::from_millis(20));
     }
@@ -269,7 +269,7 @@ fn a_backend_that_only_stored_hosts_use_is_withheld_and_not_unused() {
     assert_eq!(gateway.call("PUT", "shop", &document("")).0, 202);
     // The configuration is served after its write to the disk.
     let target = "GET /api/v1/groups/edge/explain?url=http://app0.shop.example:10080/";
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while !exchange(&gateway.admin, target, &[], "").contains("shop/app0") {
         assert!(Instant::now() < deadline);
         sleep(Duration::from_millis(20));

@@ -67,7 +67,7 @@ async fn production() {
     ];
     let response = exchange(admin, "POST /api/v1/commands/rollback", &headers, command);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
-    let removal = timeout(Duration::from_secs(60), client.next())
+    let removal = timeout(Duration::from_mins(1), client.next())
         .await
         .unwrap();
     assert_eq!(removal.unwrap().unwrap().removed_resources, ["api"]);

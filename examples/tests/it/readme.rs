@@ -74,7 +74,7 @@ fn the_front_page_of_the_crate_has_the_program_of_the_readme() {
     let lines = front_page
         .lines()
         .filter_map(|line| line.strip_prefix("//!"));
-    let text = Vec::from_iter(lines.map(|line| line.strip_prefix(' ').unwrap_or(line))).join("\n");
+    let text = Vec::from_iter(lines.map(|line| line.trim_prefix(' '))).join("\n");
     let (_title, code) = FIRST_PROGRAM.split_once("\n\n").unwrap();
     assert!(
         text.contains(code),

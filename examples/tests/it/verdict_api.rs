@@ -111,7 +111,7 @@ async fn start(replicas: usize) -> Arc<Api> {
     for _ in 0..replicas {
         let plane = ControlPlane::builder(NodeCluster::default(), Tracked::new(gateway)).start();
         let database = api.database.clone();
-        let source = Polled::every(Duration::from_secs(600), move || database.clone().read());
+        let source = Polled::every(Duration::from_mins(10), move || database.clone().read());
         let follower = plane.publisher().follow("database", source);
         follower.loaded().await;
         api.replicas.push(Replica {

@@ -22,7 +22,7 @@ const GRACE: Duration = Duration::from_millis(200);
 const DRAIN: Duration = Duration::from_secs(1);
 /// No write takes this long, so a client gets a snapshot only when the store has it. By default, a slow disk is overtaken, and a
 /// restart could then find an empty store.
-const WRITE_WAIT: Duration = Duration::from_secs(120);
+const WRITE_WAIT: Duration = Duration::from_mins(2);
 
 /// A control plane in this process that serves one node group and records its events.
 #[derive(Debug)]

@@ -33,7 +33,7 @@ pub(crate) fn link(file: &mut FileDescriptorProto) {
         locations: Vec::new(),
     };
     let package = file.package();
-    let package = package.strip_prefix("envoy.").unwrap_or(package);
+    let package = package.trim_prefix("envoy.");
     for (path, message) in numbered(&[], FILE_MESSAGE, &file.message_type) {
         links.message(path, package, message);
     }

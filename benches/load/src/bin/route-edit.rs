@@ -51,7 +51,7 @@ async fn main() -> Result<(), Error> {
             .with_checks(Checks::strict())
             .with_publish_loop(|it| {
                 it.with_debounce(at_once)
-                    .with_deadline(Duration::from_secs(600))
+                    .with_deadline(Duration::from_mins(10))
             })
             .start();
         plane.publisher().serve_group(&"edge".to_owned());

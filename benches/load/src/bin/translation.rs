@@ -153,7 +153,7 @@ fn settings<M>(builder: PublishLoopBuilder<M, String>) -> PublishLoopBuilder<M, 
         .with_endpoint_max(Duration::ZERO);
     builder
         .with_debounce(debounce)
-        .with_deadline(Duration::from_secs(600))
+        .with_deadline(Duration::from_mins(10))
 }
 
 /// `change` gives a service the endpoints of a round.

@@ -301,5 +301,5 @@ impl Comparisons {
 
 /// A drain time can be `Duration::MAX`, and a year fits into each clock.
 fn end_of(start: SystemTime, drain_time: Duration) -> SystemTime {
-    start + drain_time.min(Duration::from_secs(365 * 86_400))
+    start + drain_time.min(Duration::from_hours(365 * 24))
 }

@@ -18,7 +18,7 @@ use crate::type_names::type_name;
 /// the server's registry, which keeps a limited number of ended streams, drops its stream.
 ///
 /// Keep this equal to `MEMORY` in `delivery_tracker/departures.rs` of `portolan-translator`, which counts disconnected nodes for a part.
-pub(super) const MEMORY: Duration = Duration::from_secs(600);
+pub(super) const MEMORY: Duration = Duration::from_mins(10);
 
 /// An encoded entry, with the fields for counting and sorting. It remains for several readings if its node is unchanged.
 #[derive(Debug)]

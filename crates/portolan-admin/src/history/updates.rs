@@ -19,7 +19,7 @@ const MAX_NAMES: usize = 3;
 
 /// So many updates within this time are routine, as when pods are replaced.
 const MIN_ROUTINE_UPDATES: usize = 5;
-const ROUTINE_PERIOD: Duration = Duration::from_secs(3600);
+const ROUTINE_PERIOD: Duration = Duration::from_hours(1);
 
 /// Whether a configuration from this time is more likely to matter than the updates after it. Takes them newest first.
 ///

@@ -103,7 +103,7 @@ impl Plane {
 
     /// Returns the causes of the problems. Rollouts and searches have ended.
     async fn check(&self, metrics: &PrometheusHandle) -> Vec<String> {
-        sleep(Duration::from_secs(120)).await;
+        sleep(Duration::from_mins(2)).await;
         let fleet = self.bed.json("/api/v1/fleet?fresh").await;
         let problems = fleet["problems"].as_array().unwrap().iter();
         let line = |it: &Value| {

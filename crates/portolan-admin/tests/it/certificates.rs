@@ -10,7 +10,7 @@ use crate::bed::Bed;
 
 /// A certificate with a life of 100 days, of which these have passed.
 fn certificate(days: u64) -> String {
-    let day = Duration::from_secs(86_400);
+    let day = Duration::from_hours(24);
     let start = SystemTime::now() - day * days as u32;
     let mut params = CertificateParams::new(vec!["a.example".to_owned()]).unwrap();
     (params.not_before, params.not_after) = (start.into(), (start + day * 100).into());

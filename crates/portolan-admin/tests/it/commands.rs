@@ -105,7 +105,7 @@ impl Plane {
 
     /// A control plane in which this command has an effect.
     pub(crate) async fn prepared_for(command: &str) -> Self {
-        let plan = RolloutPlan::new([Step::percent(50).with_soak_time(Duration::from_secs(3600))]);
+        let plan = RolloutPlan::new([Step::percent(50).with_soak_time(Duration::from_hours(1))]);
         let mut plane = Self::start(match command {
             "cancel-rollout" | "complete-rollout" => {
                 Steering::builder().with_quorum(1).with_rollout(plan)

@@ -204,7 +204,7 @@ async fn a_rollback_returns_to_what_the_nodes_had_during_a_quarantine() {
 
             plane.commit("55", 5).await;
             plane.give("release", json!({ "group": "edge" })).await;
-            sleep(Duration::from_secs(60)).await;
+            sleep(Duration::from_mins(1)).await;
             assert_eq!(plane.versions(), "5555");
             plane.roll_back().await;
             assert_eq!(plane.versions(), had);
@@ -241,7 +241,7 @@ fn what_the_nodes_had_during_a_quarantine_survives_a_restart() {
     });
     runtime().block_on(async {
         let plane = start(&store, "44").await;
-        sleep(Duration::from_secs(60)).await;
+        sleep(Duration::from_mins(1)).await;
         plane.roll_back().await;
         assert_eq!(plane.versions(), "1212");
     });
@@ -389,7 +389,7 @@ async fn the_release_of_a_quarantine_shows_what_it_sends_during_a_rollback() {
     assert!(reverted["commands"][0].is_null(), "{reverted}");
 
     plane.give("release", json!({ "group": "edge" })).await;
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     assert_eq!(plane.versions(), "1313");
     plane.commit("1!", 60).await;
     let body = json!({ "group": "edge", "reason": "test", "expect": first["expect"] });
@@ -421,7 +421,7 @@ fn changes_of_endpoints_survive_an_absence_of_all_nodes_and_a_restart() {
         sleep(Duration::from_secs(90)).await;
         plane.commit("11127.0.0.1:3", 2).await;
         plane.connect("edge", "other").await;
-        sleep(Duration::from_secs(60)).await;
+        sleep(Duration::from_mins(1)).await;
         updates(&plane).await
     });
     assert_eq!(before.len(), 13, "{before:?}");

@@ -1,5 +1,6 @@
 //! Each way to serve the routes admits only operators.
 
+use std::assert_matches;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -55,7 +56,7 @@ async fn is_admitted(channel: &Channel) -> bool {
     let all = ClientStatusRequest::default();
     let denial = csds.fetch_client_status(all).await.err();
     let denial = denial.map(|status| status.code());
-    assert!(matches!(denial, None | Some(Code::PermissionDenied)));
+    assert_matches!(denial, None | Some(Code::PermissionDenied));
     for path in PATHS {
         let status = status(channel, path).await;
         assert_eq!(status == StatusCode::FORBIDDEN, denial.is_some(), "{path}");

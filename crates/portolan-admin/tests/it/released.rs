@@ -153,7 +153,7 @@ async fn the_routes_of_steering_have_the_released_names() {
         "/../portolan-steering/tests/format-1/state.db"
     );
     std::fs::write(&file, std::fs::read(stored).unwrap()).unwrap();
-    let plan = RolloutPlan::new([Step::percent(50).with_soak_time(Duration::from_secs(600))]);
+    let plan = RolloutPlan::new([Step::percent(50).with_soak_time(Duration::from_mins(10))]);
     let steering = Steering::builder().with_disk(DiskStore::open(&file).unwrap());
     let (writer, reader) = SnapshotCache::new(NodeId::default()).split();
     let steered = steering

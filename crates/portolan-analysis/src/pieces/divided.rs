@@ -77,7 +77,7 @@ impl Divided {
                 && member_fields(url).iter().any(|at| at.1 == number)
             {
                 let name = name_of(url, number, member).ok()?;
-                let name = name.strip_prefix(CLOSED).unwrap_or(&name);
+                let name = name.trim_prefix(CLOSED);
                 if versions.iter().any(|side| side.members.contains_key(name)) {
                     return None;
                 }
@@ -186,7 +186,7 @@ pub(super) fn member_at(resource: &Resource, path: &str) -> Option<Name> {
     let body = resource.body();
     let member = protobuf::repeated(&body, number).nth(position)?;
     let name = name_of(resource.type_url(), number, member).ok()?;
-    Some(name.strip_prefix(CLOSED).unwrap_or(&name).into())
+    Some(name.trim_prefix(CLOSED).into())
 }
 
 /// The field number and the position of the member at the start of a path.

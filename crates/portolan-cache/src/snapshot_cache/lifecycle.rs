@@ -77,6 +77,8 @@ impl Lifecycle {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn node(id: &str) -> Arc<Node> {
@@ -100,7 +102,7 @@ mod tests {
             lifecycle.claim().is_none(),
             "another thread is sending notifications"
         );
-        assert!(matches!(lifecycle.proceed(), Some(Event::LastNodeLeft)));
+        assert_matches!(lifecycle.proceed(), Some(Event::LastNodeLeft));
         assert!(lifecycle.proceed().is_none());
         assert!(lifecycle.is_settled());
     }
@@ -114,7 +116,7 @@ mod tests {
             lifecycle.end();
             lifecycle.begin(node(id), Peer::unknown());
         }
-        assert!(matches!(lifecycle.proceed(), Some(Event::LastNodeLeft)));
+        assert_matches!(lifecycle.proceed(), Some(Event::LastNodeLeft));
         assert_eq!(first(lifecycle.proceed()), "c");
         assert!(lifecycle.proceed().is_none());
         assert!(!lifecycle.is_settled());

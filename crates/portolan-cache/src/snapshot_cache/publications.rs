@@ -144,6 +144,8 @@ fn same_configuration(old: &Snapshot, new: &Snapshot) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -156,7 +158,7 @@ mod tests {
             clock: None,
         });
         for publication in [&first, &second, &second] {
-            assert!(matches!(publications.add(publication), [None, None]));
+            assert_matches!(publications.add(publication), [None, None]);
         }
         let [dropped, _] = publications.add(&third);
         assert_eq!(dropped.unwrap().generation(), first.generation());

@@ -5,6 +5,7 @@
     reason = "the cache has no threads, but its users do"
 )]
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::task::{Wake, Waker};
@@ -21,7 +22,7 @@ type Writer = SnapshotCacheWriter<String>;
 type Reader = SnapshotCacheReader<NodeId>;
 
 /// Only reached if the test hangs.
-const TOO_LONG: Duration = Duration::from_secs(60);
+const TOO_LONG: Duration = Duration::from_mins(1);
 
 fn cache() -> (Writer, Reader) {
     SnapshotCache::new(NodeId::default()).split()
@@ -137,7 +138,7 @@ fn publish_with_a_stalled_and_a_reconnecting_node() {
                         let group = nodes[number % nodes.len()].to_owned();
                         let published =
                             writer.set(&group, clusters(&["a"], publisher * EACH + number));
-                        assert!(matches!(published, Published::Changed(_)));
+                        assert_matches!(published, Published::Changed(_));
                     }
                 })
             })
@@ -296,7 +297,7 @@ fn b64_an_invalid_resource_is_an_error_and_changes_nothing() {
     let inserted = rebuilt.insert(Resource::builder(CLUSTER, "a", "2"));
     inserted.expect("the name is new");
     let twice = rebuilt.insert(Resource::builder(CLUSTER, "a", "3"));
-    assert!(matches!(twice, Err(ResourceError::Duplicate { .. })));
+    assert_matches!(twice, Err(ResourceError::Duplicate { .. }));
 
     assert_eq!(reader.announce(usize::MAX), Announced::All);
     assert_eq!(wakes.0.load(Ordering::SeqCst), 0, "there is no change");

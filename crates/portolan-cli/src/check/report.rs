@@ -127,7 +127,7 @@ fn annotation(found: &Found) -> String {
         _ => "::notice ",
     });
     if let Some(file) = &found.file {
-        let file = data(&file.strip_prefix(".").unwrap_or(file).to_string_lossy());
+        let file = data(&file.trim_prefix(".").to_string_lossy());
         line += &format!("file={},", file.replace(':', "%3A").replace(',', "%2C"));
     }
     if let Some((number, column)) = found.position {

@@ -26,7 +26,7 @@ const DEFAULT_URL: &str = "http://127.0.0.1:18001";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// A command can wait for a locked store for a minute.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(2);
 const MAX_BYTES: usize = 256 * 1024 * 1024;
 
 const PAGE_HINT: &str =

@@ -22,7 +22,7 @@ use crate::folders::Folders;
 /// The number of folders in reserve. Those that vanished first leave first.
 const MAX_RESERVE: usize = 64;
 /// The retention of the history.
-const RESERVE_TIME: Duration = Duration::from_secs(24 * 3600);
+const RESERVE_TIME: Duration = Duration::from_hours(24);
 
 pub(super) struct FolderGroups {
     publisher: Publisher<Resources, String>,

@@ -270,7 +270,7 @@ pub(crate) async fn await_folders(store: &Path, names: &str) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let result = tokio::time::timeout(Duration::from_secs(60), wait).await;
+    let result = tokio::time::timeout(Duration::from_mins(1), wait).await;
     result.expect(names);
 }
 

@@ -15,7 +15,7 @@ use crate::operate::eventually;
 use crate::production::get;
 use crate::serve::write;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A server whose output goes into one pipe. The test reads it only until the start is complete.
 struct PipedServer {

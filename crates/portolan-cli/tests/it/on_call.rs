@@ -116,7 +116,7 @@ async fn the_history_and_a_rollback_name_the_endpoints_that_changed_later() {
 fn the_own_certificate_is_a_warning_and_a_metric_in_the_last_tenth_of_its_life() {
     let (directory, state) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     write(directory.path(), "all.yaml", &["web"]);
-    let (now, day) = (SystemTime::now(), Duration::from_secs(86_400));
+    let (now, day) = (SystemTime::now(), Duration::from_hours(24));
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     (params.not_before, params.not_after) = ((now - day * 95).into(), (now + day * 5).into());
     let (key, file) = (KeyPair::generate().unwrap(), state.path().join("tls.pem"));
@@ -138,14 +138,14 @@ fn the_own_certificate_is_a_warning_and_a_metric_in_the_last_tenth_of_its_life()
     let line = server.program.find("metrics and probes are at ");
     let (metrics, start) = (line.rsplit(' ').next().unwrap(), Instant::now());
     while !get(metrics, "/metrics").contains("portolan_certificates{state=\"expiring\"} 1") {
-        assert!(start.elapsed() < Duration::from_secs(60), "no metric");
+        assert!(start.elapsed() < Duration::from_mins(1), "no metric");
         std::thread::sleep(Duration::from_millis(500));
     }
 }
 
 /// A certificate with a life of 100 days, of which these have passed.
 fn aged(days: u32) -> CertificateParams {
-    let day = Duration::from_secs(86_400);
+    let day = Duration::from_hours(24);
     let start = SystemTime::now() - day * days;
     let mut params = CertificateParams::default();
     (params.not_before, params.not_after) = (start.into(), (start + day * 100).into());

@@ -52,7 +52,7 @@ pub(crate) fn expect(url: &str, args: &[&str], input: &str, code: i32, part: &st
 /// Repeats a command until its output contains `part`.
 #[track_caller]
 pub(crate) fn eventually(url: &str, args: &[&str], part: &str) -> (i32, String) {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     loop {
         let (code, text) = portolan(url, args, "");
         if text.contains(part) {

@@ -28,7 +28,7 @@ async fn wait_for_hosts(server: &Server, count: usize) {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(Duration::from_secs(60), arrival).await.unwrap();
+    timeout(Duration::from_mins(1), arrival).await.unwrap();
 }
 
 #[tokio::test]

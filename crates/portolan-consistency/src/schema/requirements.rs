@@ -82,7 +82,7 @@ impl Form {
 /// Whether the name is a token, optionally after the colon of a pseudo-header. A comma is allowed too: the regular
 /// expression in the schema has the range `+-.` instead of three characters, and clients use this expression.
 fn is_header_name(text: &str) -> bool {
-    let name = text.strip_prefix(':').unwrap_or(text);
+    let name = text.trim_prefix(':');
     let is_part = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+,-.^_|~`".contains(&b);
     !name.is_empty() && name.bytes().all(is_part)
 }

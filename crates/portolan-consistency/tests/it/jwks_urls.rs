@@ -1,5 +1,7 @@
 //! The URL of a remote JWKS.
 
+use std::assert_matches;
+
 use portolan_consistency::schema::Validator;
 use portolan_core::well_known::EXTENSION_CONFIG;
 
@@ -40,10 +42,8 @@ fn a_jwks_url_that_envoy_cannot_parse_is_an_error() {
         ("https://a.test:65536", "port"),
     ] {
         let found = violations(url);
-        assert!(
-            matches!(&found[..], [one] if one.contains(cause)),
-            "{url:?}: {found:?}"
-        );
+        assert_matches!(&found[..], [one] if one.contains(cause),
+            "{url:?}: {found:?}");
     }
 }
 

@@ -12,7 +12,7 @@ use crate::well_known::{CLUSTER, LISTENER};
 use crate::{Snapshot, TypeUrl};
 
 /// Twice Envoy's longest pause before a reconnect. After this time, the node probably has another bootstrap.
-const RECONNECT_TIME: Duration = Duration::from_secs(60);
+const RECONNECT_TIME: Duration = Duration::from_mins(1);
 
 /// Clients choose their IDs, so the number of nodes with lost streams has a limit.
 const MAX_NODES: usize = 100_000;

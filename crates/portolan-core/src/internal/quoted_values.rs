@@ -29,7 +29,7 @@ const MAX_SEPARATOR_LEN: usize = 7;
 /// The names of the resources, of types and of Envoy's extensions are left out. The work is a few binary searches for each field.
 #[must_use]
 pub fn quoted_values(text: &[u8], resources: &[&Resource]) -> Vec<Vec<u8>> {
-    let text = text.strip_suffix(TRUNCATED.as_bytes()).unwrap_or(text);
+    let text = text.trim_suffix(TRUNCATED.as_bytes());
     let mut readings = vec![Reading::of(text)];
     for escapings in 0..MAX_ESCAPINGS {
         if !readings[escapings].bytes.contains(&b'\\') {

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::well_known::{CLUSTER, ROUTE};
 
@@ -94,7 +96,7 @@ fn c304_a_ttl_that_cannot_be_encoded_is_an_error() {
     let build = |ttl| Resource::builder(CLUSTER, "a", &b""[..]).ttl(ttl).build();
     for ttl in [Duration::ZERO, Duration::MAX] {
         let error = build(ttl).unwrap_err();
-        assert!(matches!(error, ResourceError::InvalidTtl { .. }), "{error}");
+        assert_matches!(error, ResourceError::InvalidTtl { .. }, "{error}");
     }
     assert!(build(Duration::from_nanos(1)).is_ok());
 }
@@ -102,9 +104,9 @@ fn c304_a_ttl_that_cannot_be_encoded_is_an_error() {
 #[test]
 fn names_and_types_are_required() {
     let unnamed = Resource::builder(CLUSTER, "", &b""[..]).build();
-    assert!(matches!(unnamed, Err(ResourceError::Unnamed { .. })));
+    assert_matches!(unnamed, Err(ResourceError::Unnamed { .. }));
     let untyped = Resource::builder("", "a", &b""[..]).build();
-    assert!(matches!(untyped, Err(ResourceError::Untyped { .. })));
+    assert_matches!(untyped, Err(ResourceError::Untyped { .. }));
 }
 
 #[test]
@@ -115,17 +117,13 @@ fn c337_a_name_in_url_form_must_have_the_type_of_the_resource() {
         "xdstp://a/envoy.config.cluster.v3.Cluster/x#f",
     ] {
         let named = Resource::builder(CLUSTER, name, &b""[..]).build();
-        assert!(
-            matches!(named, Err(ResourceError::InvalidName { .. })),
-            "{name}"
-        );
+        assert_matches!(named, Err(ResourceError::InvalidName { .. }),
+            "{name}");
         let aliased = Resource::builder(CLUSTER, "a", &b""[..])
             .alias(name)
             .build();
-        assert!(
-            matches!(aliased, Err(ResourceError::InvalidName { .. })),
-            "{name}"
-        );
+        assert_matches!(aliased, Err(ResourceError::InvalidName { .. }),
+            "{name}");
     }
 }
 

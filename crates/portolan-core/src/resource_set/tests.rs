@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -509,12 +510,12 @@ fn numbered_parts(n: usize, max: usize) -> Vec<usize> {
 #[test]
 fn c043_duplicate_names_and_other_types_are_errors() {
     let twice = ResourceSet::new([resource("a", 1), resource("a", 2)]);
-    assert!(matches!(twice, Err(ResourceError::Duplicate { name, .. }) if &*name == "a"));
+    assert_matches!(twice, Err(ResourceError::Duplicate { name, .. }) if &*name == "a");
     let stranger = Resource::builder("type.googleapis.com/x.Y", "b", &b""[..])
         .build()
         .unwrap();
     let mixed = ResourceSet::new([resource("a", 1), stranger]);
-    assert!(matches!(mixed, Err(ResourceError::WrongType { .. })));
+    assert_matches!(mixed, Err(ResourceError::WrongType { .. }));
 }
 
 #[test]

@@ -345,6 +345,8 @@ impl SnapshotBuilder {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::well_known::{CLUSTER, ENDPOINT, LISTENER};
 
@@ -396,11 +398,11 @@ mod tests {
         builder.insert(cluster("a", b"1")).unwrap();
         builder.upsert_failure(CLUSTER, "a", offline()).unwrap();
         assert!(builder.get(&CLUSTER, "a").is_none() && builder.is_empty());
-        assert!(matches!(builder.lookup(&CLUSTER, "a"), Lookup::Error(f) if *f == offline()));
+        assert_matches!(builder.lookup(&CLUSTER, "a"), Lookup::Error(f) if *f == offline());
         assert!(builder.insert(cluster("a", b"1")).is_err());
         assert!(builder.upsert_failure(CLUSTER, "", offline()).is_err());
         let first = builder.build();
-        assert!(matches!(first.lookup(&CLUSTER, "a"), Lookup::Error(f) if *f == offline()));
+        assert_matches!(first.lookup(&CLUSTER, "a"), Lookup::Error(f) if *f == offline());
         assert!(first.is_empty() && !first.same_content(&Snapshot::empty()));
 
         let mut again = Snapshot::builder_from(&first);
@@ -438,7 +440,7 @@ mod tests {
         builder.set_coverage(Coverage::all().without(&CLUSTER).without(&LISTENER));
         builder.put_set(&CLUSTER, set.clone()).unwrap();
         let wrong = builder.put_set(&ENDPOINT, set.clone());
-        assert!(matches!(wrong, Err(ResourceError::WrongType { .. })));
+        assert_matches!(wrong, Err(ResourceError::WrongType { .. }));
         let snapshot = builder.build();
         assert_eq!(snapshot.set(&CLUSTER).unwrap().id(), set.id());
         assert!(snapshot.set(&ENDPOINT).unwrap().is_empty());

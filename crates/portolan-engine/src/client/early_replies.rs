@@ -73,6 +73,7 @@ impl EarlyNames {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
     use alloc::format;
 
     use super::*;
@@ -84,8 +85,8 @@ mod tests {
             .collect();
         let mut early = EarlyNames::default();
         names[..MAX_NAMES].iter().for_each(|name| early.add(name));
-        assert!(matches!(&early, EarlyNames::These(names) if names.len() == MAX_NAMES));
+        assert_matches!(&early, EarlyNames::These(names) if names.len() == MAX_NAMES);
         early.add(&names[MAX_NAMES]);
-        assert!(matches!(early, EarlyNames::All));
+        assert_matches!(early, EarlyNames::All);
     }
 }

@@ -100,6 +100,8 @@ impl LastAcked {
 
 #[cfg(test)]
 mod tests {
+    use core::assert_matches;
+
     use portolan_core::well_known::SECRET;
 
     use super::*;
@@ -138,7 +140,7 @@ mod tests {
         assert!(last.is_lacking(&acked, |_| true) && !last.is_lacking(&acked, |_| false));
         for _ in 0..3 {
             assert!(last.must_restore());
-            assert!(matches!(last.nacked(&acked, 2), NackCause::Lacking));
+            assert_matches!(last.nacked(&acked, 2), NackCause::Lacking);
         }
         assert!(
             !last.must_restore(),

@@ -25,7 +25,7 @@ pub(crate) fn of(url: &TypeUrl, subscription: &Subscription, snapshot: &Snapshot
 
 /// The version of the set that a client ACKed with a response of this version.
 pub(crate) fn of_set(version: &str) -> &str {
-    version.strip_suffix(MARK).unwrap_or(version)
+    version.trim_suffix(MARK)
 }
 
 /// Whether a client that ACKed `version` has all of `set`.

@@ -68,8 +68,8 @@ impl Default for SafeTimes {
         Self {
             max_update_delay: Duration::from_secs(20),
             grace_period: Duration::from_secs(5),
-            max_removal_delay: Duration::from_secs(60),
-            drain_time: Duration::from_secs(600),
+            max_removal_delay: Duration::from_mins(1),
+            drain_time: Duration::from_mins(10),
         }
     }
 }

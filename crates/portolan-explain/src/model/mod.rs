@@ -100,7 +100,7 @@ pub(crate) fn digest(value: &impl Hash) -> u64 {
 /// The name of the message, without `envoy.extensions.`.
 pub(crate) fn extension_type(config: &Any) -> &str {
     let name = config.type_url.rsplit('/').next().unwrap_or_default();
-    name.strip_prefix("envoy.extensions.").unwrap_or(name)
+    name.trim_prefix("envoy.extensions.")
 }
 
 /// The name of an HTTP filter's message, from its package on. Empty for another extension.

@@ -86,7 +86,7 @@ impl Re2 {
 
     /// A text with which each match starts. It is read from the source, because most expressions are never compiled.
     pub(crate) fn literal_start(&self) -> &str {
-        let source = self.source.strip_prefix('^').unwrap_or(&self.source);
+        let source = self.source.trim_prefix('^');
         let is_literal = |c: char| c.is_ascii_alphanumeric() || "/-_~%".contains(c);
         let end = source.find(|c| !is_literal(c)).unwrap_or(source.len());
         if has_outer_alternation(source) {

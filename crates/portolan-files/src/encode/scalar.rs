@@ -174,7 +174,7 @@ where
 /// `0o17`, `0b11` and `1_000` are errors for Envoy, but have only one meaning, and Envoy gets the encoded number. A `TypedStruct`
 /// cannot have them, because Envoy gets its text.
 fn yaml_integer(text: &str) -> Option<i128> {
-    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let digits = text.trim_prefix(['-', '+']);
     let (radix, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
         [b'0', b'o' | b'O', ..] => (8, &digits[2..]),

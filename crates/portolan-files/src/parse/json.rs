@@ -197,7 +197,7 @@ impl<'t> Parser<'t> {
 }
 
 fn is_number(word: &str) -> bool {
-    let has_start = match word.strip_prefix('-').unwrap_or(word).as_bytes() {
+    let has_start = match word.trim_prefix('-').as_bytes() {
         [b'0', b'0'..=b'9', ..] => false,
         [first, ..] => first.is_ascii_digit(),
         [] => false,

@@ -70,7 +70,7 @@ pub(crate) fn parse_shallow_yaml<T>(
     max_depth: usize,
     then: &mut dyn FnMut(Parsed<'_>) -> T,
 ) -> Result<Option<T>, Remark> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = text.trim_prefix('\u{feff}');
     match lenient::parse_yaml(text, max_depth, then) {
         Err((_, reason)) if reason == too_deep() => Ok(None),
         result => result.map(Some),

@@ -34,7 +34,7 @@ pub(super) fn resolve(text: Cow<'_, str>) -> Value<'_> {
 /// An integer as C++ streams read it: `0x` means hexadecimal, and a leading zero means octal.
 fn integer(text: &str) -> Option<i64> {
     let text = text.trim_ascii_end();
-    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let digits = text.trim_prefix(['-', '+']);
     let (radix, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
         [b'0', ..] => (8, digits),

@@ -276,7 +276,7 @@ impl<'t> Builder<'t> {
 /// yaml-cpp clips a string in quotes like a block: of the empty lines before the closing quote it keeps one, or none if there
 /// is no other text. Escaped line breaks stay.
 fn clip(text: &mut String, source: &str) {
-    let inner = source.strip_suffix(['\'', '"']).unwrap_or(source);
+    let inner = source.trim_suffix(['\'', '"']);
     let end = &inner[inner.trim_ascii_end().len()..];
     let breaks = end.matches('\n').count().saturating_sub(1);
     let breaks = breaks.min(text.len() - text.trim_end_matches('\n').len());

@@ -11,7 +11,7 @@ use crate::{Replica, rank};
 /// Two intervals of the health check in a bootstrap.
 const WARM_UP: Duration = Duration::from_secs(10);
 /// The minimum time between two moves of a node.
-const COOL_DOWN: Duration = Duration::from_secs(60);
+const COOL_DOWN: Duration = Duration::from_mins(1);
 /// The pause after a step without moves, because listing the clients takes time.
 const IDLE: Duration = Duration::from_secs(5);
 const HAND_OVER_STEPS: usize = 5;

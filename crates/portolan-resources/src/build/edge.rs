@@ -14,7 +14,7 @@ use super::network_filters::filter_configs;
 
 const KIB: u32 = 1024;
 pub(super) const BUFFER_LIMIT: u32 = 32 * KIB;
-const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
+const STREAM_TIMEOUT: Duration = Duration::from_mins(5);
 
 pub(super) fn for_listener(mut listener: Listener) -> Listener {
     listener
@@ -42,7 +42,7 @@ pub(super) fn for_manager(mut manager: HttpConnectionManager) -> HttpConnectionM
         .get_or_insert_with(|| duration(STREAM_TIMEOUT));
     let http = manager.common_http_protocol_options.get_or_insert_default();
     http.idle_timeout
-        .get_or_insert_with(|| duration(Duration::from_secs(3600)));
+        .get_or_insert_with(|| duration(Duration::from_hours(1)));
     if http.headers_with_underscores_action() == HeadersWithUnderscoresAction::Allow {
         http.set_headers_with_underscores_action(HeadersWithUnderscoresAction::RejectRequest);
     }

@@ -87,7 +87,7 @@ fn as_browsers_send(origin: &str) -> Option<String> {
         }
         _ => (authority, None),
     };
-    if host != "*" && !is_host(host.strip_prefix("*.").unwrap_or(host)) {
+    if host != "*" && !is_host(host.trim_prefix("*.")) {
         return None;
     }
     match port {

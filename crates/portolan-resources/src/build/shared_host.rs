@@ -112,6 +112,8 @@ fn end_of_hosts(routes: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use portolan_core::ResourceError;
     use portolan_types::Any;
     use proptest::collection::{btree_map, vec};
@@ -196,6 +198,6 @@ mod tests {
     #[test]
     fn a_base_without_a_name_fails() {
         let routes = route_configuration_from(&RouteConfiguration::default(), []);
-        assert!(matches!(routes.build(), Err(ResourceError::Unnamed { .. })));
+        assert_matches!(routes.build(), Err(ResourceError::Unnamed { .. }));
     }
 }

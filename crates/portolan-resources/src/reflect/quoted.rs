@@ -40,7 +40,7 @@ pub fn boolean(text: &str) -> Option<bool> {
 }
 
 fn hexadecimal(text: &str) -> Option<i128> {
-    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let unsigned = text.trim_prefix(['-', '+']);
     let digits = unsigned.strip_prefix('0')?.strip_prefix(['x', 'X'])?;
     if digits.starts_with('+') {
         return None;

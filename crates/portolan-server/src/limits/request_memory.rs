@@ -17,7 +17,7 @@ use crate::limits::large_work::Stage;
 use crate::limits::spare_buffers::SpareBuffers;
 
 /// How long a request may take to arrive after its memory was reserved.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// While others wait for memory, a request must arrive at this rate in bytes per second, apart from the grace.
 const MIN_RATE: f64 = 256.0 * 1024.0;
@@ -401,7 +401,7 @@ mod tests {
         drop(waiting);
         assert_eq!(slow.check(0), Ok(()));
         advance(57 * second).await;
-        let after = Duration::from_secs(60);
+        let after = Duration::from_mins(1);
         assert_eq!(slow.check(300_000), Err(RequestError::TooSlow { after }));
     }
 }

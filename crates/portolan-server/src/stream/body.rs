@@ -187,6 +187,7 @@ impl Drop for ResponseBody {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::task::Waker;
 
     use super::*;
@@ -285,7 +286,7 @@ mod tests {
         };
         assert!(frame.is_trailers());
         assert!(f.signal.is_up(Flag::Finished));
-        assert!(matches!(f.poll(), Poll::Ready(None)));
+        assert_matches!(f.poll(), Poll::Ready(None));
     }
 
     #[test]
@@ -298,8 +299,8 @@ mod tests {
         assert_eq!(f.meter.in_flight(), 0);
         let body = Pin::new(f.body.as_mut().unwrap());
         let next = body.poll_frame(&mut Context::from_waker(Waker::noop()));
-        assert!(matches!(next, Poll::Ready(Some(Err(Abandoned)))));
-        assert!(matches!(f.poll(), Poll::Ready(None)));
+        assert_matches!(next, Poll::Ready(Some(Err(Abandoned))));
+        assert_matches!(f.poll(), Poll::Ready(None));
     }
 
     #[test]

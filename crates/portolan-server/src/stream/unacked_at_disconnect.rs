@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// The limits on what is remembered. The versions of a forgotten node are trusted.
 const MAX_NODES: usize = 10_000;
 const MAX_BYTES: usize = 16 << 20;
-const MAX_AGE: Duration = Duration::from_secs(60 * 60);
+const MAX_AGE: Duration = Duration::from_hours(1);
 
 /// The resources that disconnected nodes neither ACKed nor NACKed. Locked only when a stream opens or closes.
 ///

@@ -116,7 +116,7 @@ impl Incoming {
             acceptor: Acceptor::new(listener),
             connections: Connections::new(),
             nodelay: true,
-            keepalive: Some(Duration::from_secs(60)),
+            keepalive: Some(Duration::from_mins(1)),
             max_connections: max_connections(),
             handshake_timeout: Duration::from_secs(20),
             refused: Limited::default(),

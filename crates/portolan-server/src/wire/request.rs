@@ -244,6 +244,8 @@ impl MessageName {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use portolan_types::envoy::config::core::v3::Node;
     use portolan_types::envoy::service::discovery::v3 as discovery;
     use portolan_types::google::rpc;
@@ -334,24 +336,22 @@ mod tests {
     #[test]
     fn an_empty_error_detail_differs_from_a_missing_one() {
         let with = read(Variant::Sotw, &b"\x32\x00"[..]).unwrap();
-        assert!(
-            matches!(with.request, Request::Sotw(r) if r.error == Some(ErrorDetail::default()))
-        );
+        assert_matches!(with.request, Request::Sotw(r) if r.error == Some(ErrorDetail::default()));
         let without = read(Variant::Sotw, &b""[..]).unwrap();
-        assert!(matches!(without.request, Request::Sotw(r) if r.error.is_none()));
+        assert_matches!(without.request, Request::Sotw(r) if r.error.is_none());
         assert!(without.node.is_none());
     }
 
     #[test]
     fn c010_unknown_fields_are_ignored() {
         let inbound = read(Variant::Sotw, &b"\xa2\x06\x01x\x22\x01t\x98\x06\x05"[..]).unwrap();
-        assert!(matches!(inbound.request, Request::Sotw(r) if r.type_url == "t"));
+        assert_matches!(inbound.request, Request::Sotw(r) if r.type_url == "t");
     }
 
     #[test]
     fn c010_the_fields_of_an_unknown_group_are_ignored() {
         let inbound = read(Variant::Sotw, &b"\x22\x01t\x7b\x22\x01u\x7c"[..]).unwrap();
-        assert!(matches!(inbound.request, Request::Sotw(r) if r.type_url == "t"));
+        assert_matches!(inbound.request, Request::Sotw(r) if r.type_url == "t");
     }
 
     #[test]
@@ -401,7 +401,7 @@ mod tests {
         let message = Bytes::from_static(b"\x1a\x01a");
         let at = message[2..].as_ptr();
         let inbound = read(Variant::Sotw, message).unwrap();
-        assert!(matches!(inbound.request, Request::Sotw(r) if r.names[0].as_ptr() == at));
+        assert_matches!(inbound.request, Request::Sotw(r) if r.names[0].as_ptr() == at);
     }
 
     fn some_request() -> impl Strategy<Value = discovery::DeltaDiscoveryRequest> {

@@ -280,7 +280,7 @@ mod tests {
             let begin = Ok::<_, Infallible>(Frame::data(Bytes::from_static(begin)));
             let frames = tokio_stream::iter([begin]).chain(tokio_stream::pending());
             let mut requests = of_body(Body::new(StreamBody::new(frames)));
-            let after = std::time::Duration::from_secs(60);
+            let after = std::time::Duration::from_mins(1);
             let error = requests.next().await.unwrap_err();
             assert_eq!(error, RequestError::TooSlow { after }.into());
         }

@@ -1,5 +1,6 @@
 //! A client without a transport. It calls the service and polls the body itself.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::fmt::Debug;
 use std::future::poll_fn;
@@ -35,7 +36,7 @@ pub(crate) const DELTA: &str =
 const QUIET: Duration = Duration::from_secs(3);
 
 /// Longer than every timeout.
-const NEVER: Duration = Duration::from_secs(24 * 3600);
+const NEVER: Duration = Duration::from_hours(24);
 
 type Sender = mpsc::UnboundedSender<Result<Frame<Bytes>, Infallible>>;
 
@@ -202,7 +203,7 @@ impl Client {
     /// Asserts that the stream was reset without a status.
     pub(crate) async fn assert_reset(&mut self) {
         let end = timeout(NEVER, self.body.frame()).await;
-        assert!(matches!(end, Ok(Some(Err(_)))), "{end:?}");
+        assert_matches!(end, Ok(Some(Err(_))));
     }
 
     /// Reads all responses for this time, and answers none.

@@ -105,7 +105,7 @@ async fn the_first_request_has_a_deadline_only_at_the_limit_of_streams() {
     let denied = async || Client::open(&xds, SOTW).await.ended().await.code;
     let mut silent = Client::open(&xds, SOTW).await;
     assert_eq!(denied().await, Code::ResourceExhausted);
-    silent.pass(Duration::from_secs(3600)).await;
+    silent.pass(Duration::from_hours(1)).await;
 
     let mut next = Client::of_clusters(&xds, "n").await;
     next.response().await;

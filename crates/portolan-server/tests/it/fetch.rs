@@ -198,7 +198,7 @@ async fn a_call_without_a_publication_ends_with_unavailable() {
 async fn c415_a_cancelled_call_leaves_no_state() {
     let source = TestSource::default();
     let (builder, journal) = observed(&source);
-    let xds = builder.with_fetch_hold(Duration::from_secs(3600)).build();
+    let xds = builder.with_fetch_hold(Duration::from_hours(1)).build();
     let mut client = call(&xds, CLUSTERS, &clusters("n")).await;
     client.pass(Duration::from_secs(1)).await;
     assert_eq!((xds.streams(), source.views()), (1, 1));

@@ -21,7 +21,7 @@ use crate::client::{SOTW, bodies, clusters};
 use crate::observers::Journal;
 use crate::source::TestSource;
 
-const STALL_AFTER: Duration = Duration::from_secs(120);
+const STALL_AFTER: Duration = Duration::from_mins(2);
 
 /// A connection, which a task processes.
 struct Client {
@@ -131,7 +131,7 @@ async fn b81_an_idle_client_stays_connected() {
     let client = connect(&xds).await;
     let (_requests, mut body) = client.open().await;
     read(&mut body).await;
-    tokio::time::sleep(Duration::from_secs(24 * 3600)).await;
+    tokio::time::sleep(Duration::from_hours(24)).await;
     source.publish(&[("a", b"2")]);
     assert_eq!(bodies(&read(&mut body).await), [b"2"]);
 }

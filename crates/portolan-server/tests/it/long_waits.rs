@@ -19,7 +19,7 @@ use crate::source::TestSource;
 use crate::warnings::Warnings;
 
 const SECOND: Duration = Duration::from_secs(1);
-const LONG: Duration = Duration::from_secs(300);
+const LONG: Duration = Duration::from_mins(5);
 
 fn subscription(type_url: &TypeUrl, names: &[&str]) -> DeltaDiscoveryRequest {
     DeltaDiscoveryRequest {

@@ -12,7 +12,7 @@ use crate::client::{Client, SOTW, bodies};
 use crate::observers::Journal;
 use crate::source::TestSource;
 
-const STALL_AFTER: Duration = Duration::from_secs(60);
+const STALL_AFTER: Duration = Duration::from_mins(1);
 
 fn server(source: &TestSource, callbacks: Arc<dyn Callbacks>) -> XdsServer {
     XdsServer::builder(Arc::new(source.clone()))
@@ -107,7 +107,7 @@ async fn b82_streams_end_at_different_ages_within_the_limits() {
     }
     let ends = ends.join_all().await;
     assert!(ends.iter().all(|end| ages.contains(end)), "{ends:?}");
-    let early = ends.iter().filter(|end| **end < Duration::from_secs(120));
+    let early = ends.iter().filter(|end| **end < Duration::from_mins(2));
     assert!((10..=30).contains(&early.count()), "{ends:?}");
     assert!(
         journal

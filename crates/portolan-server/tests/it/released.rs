@@ -106,7 +106,7 @@ async fn calls(path: &str, request: &impl Message) -> String {
     client.half_close();
     client.ended().await;
     // The paused clock advances only when the task of the stream is idle.
-    tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+    tokio::time::sleep(std::time::Duration::from_mins(1)).await;
     program.calls.lock().unwrap().join(", ")
 }
 

@@ -20,7 +20,7 @@ use crate::client::bodies;
 use crate::mtls::first;
 use crate::source::TestSource;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The bytes of this key are zeros.
 const ED448_KEY: &str = "MEcCAQAwBQYDK2VxBDsEOQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==";

@@ -1,5 +1,6 @@
 //! Listening for connections and shutting down.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -326,10 +327,8 @@ struct Ports(Mutex<Vec<u16>>);
 
 impl Callbacks for Ports {
     fn stream_closed(&self, stream: &StreamInfo, reason: &CloseReason) {
-        assert!(matches!(
-            reason,
-            CloseReason::Expired { answered: true } | CloseReason::Disconnected
-        ));
+        assert_matches!(reason,
+            CloseReason::Expired { answered: true } | CloseReason::Disconnected);
         self.0
             .lock()
             .unwrap()

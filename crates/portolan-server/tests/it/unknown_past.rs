@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::{Client, DELTA, delta_answer, delta_clusters};
 use crate::source::TestSource;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 fn builder() -> XdsServerBuilder {
     XdsServer::builder(Arc::new(TestSource::with_clusters(&[("a", b"1")])))

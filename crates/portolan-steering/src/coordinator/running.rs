@@ -21,7 +21,7 @@ use crate::rollout::{Common, Judge, Report, RolloutChange, Tally};
 use crate::settings::Sharing;
 
 /// A cohort that no replica judges stays for this time, because its nodes may be about to reconnect.
-const ABANDONED: Duration = Duration::from_secs(600);
+const ABANDONED: Duration = Duration::from_mins(10);
 /// The configurations and the groups that a report names, and the bytes of a name.
 const MAX_TESTED: usize = 4;
 const MAX_NAME: usize = 160;

@@ -27,7 +27,7 @@ const REPORTS: &str = "fleet/reports/";
 /// The least time between two exchanges.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A report that has not changed for this time is deleted. Its replica writes it again if it is alive.
-const REPORT_EXPIRY: Duration = Duration::from_secs(600);
+const REPORT_EXPIRY: Duration = Duration::from_mins(10);
 /// Each restart of a replica can leave a report. Only the newest ones are read.
 const MAX_REPORTS: usize = 128;
 

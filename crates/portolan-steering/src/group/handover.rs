@@ -18,7 +18,7 @@ use crate::archive::SettledNodes;
 use crate::configuration::digest;
 
 /// The time for a restart, and for Envoy's longest pause before a reconnect. Later, the node may have used another server.
-const MAX_AGE: Duration = Duration::from_secs(60);
+const MAX_AGE: Duration = Duration::from_mins(1);
 /// For each group. Further nodes get the re-send.
 const MAX_NODES: usize = 65_536;
 

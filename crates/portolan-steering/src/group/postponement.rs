@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use crate::configuration::digest;
 
-const MIN_EDIT_WAIT: Duration = Duration::from_secs(5 * 60);
-const MAX_EDIT_WAIT: Duration = Duration::from_secs(10 * 60);
+const MIN_EDIT_WAIT: Duration = Duration::from_mins(5);
+const MAX_EDIT_WAIT: Duration = Duration::from_mins(10);
 /// The groups that are due in one slot of time share their transactions. A transaction for each group would more than double the bytes.
 const SLOT: Duration = Duration::from_secs(15);
-const ANSWER_WAIT: Duration = Duration::from_secs(60);
+const ANSWER_WAIT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Postponement {

@@ -10,9 +10,9 @@ use super::state::GroupState;
 use crate::configuration::ConfigId;
 
 /// A group keeps its history for this time after its last node.
-const RETENTION: Duration = Duration::from_secs(24 * 3600);
+const RETENTION: Duration = Duration::from_hours(24);
 /// The time of the last use on the disk may be this much too early. Otherwise each reconnect would cost a write.
-const STORED_PRECISION: Duration = Duration::from_secs(3600);
+const STORED_PRECISION: Duration = Duration::from_hours(1);
 
 #[derive(Debug)]
 pub(crate) struct Retention {

@@ -121,6 +121,7 @@ impl Staging {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::UNIX_EPOCH;
 
     use portolan_core::Snapshot;
@@ -159,9 +160,9 @@ mod tests {
         let (mut staging, current) = (staged(&["b"]), model("a"));
         let mut slow_write_action = |now| staging.slow_write_action(Some(&current), now);
         assert!(slow_write_action(WAIT / 2).is_none());
-        assert!(matches!(slow_write_action(WAIT), Some(SlowWriteAction::Endpoints(_))));
+        assert_matches!(slow_write_action(WAIT), Some(SlowWriteAction::Endpoints(_)));
         assert!(slow_write_action(19 * WAIT).is_none());
-        assert!(matches!(slow_write_action(20 * WAIT), Some(SlowWriteAction::Everything(_))));
+        assert_matches!(slow_write_action(20 * WAIT), Some(SlowWriteAction::Everything(_)));
         assert!(staging.ended(1, 21 * WAIT).is_none());
     }
 }

@@ -28,7 +28,7 @@ use super::units::withhold;
 use crate::configuration::{STEERED, set_of};
 
 /// After this time, a client that does not answer its probes loses its place.
-const MAX_SEARCH: Duration = Duration::from_secs(180);
+const MAX_SEARCH: Duration = Duration::from_mins(3);
 
 #[derive(Debug)]
 pub(crate) struct Probe {

@@ -55,7 +55,7 @@ impl RolloutPlan {
         }
         Self {
             steps,
-            timeout: Duration::from_secs(120),
+            timeout: Duration::from_mins(2),
             health_check: None,
         }
     }

@@ -22,7 +22,7 @@ pub(crate) fn on_disk(directory: impl AsRef<Path>) -> SteeringBuilder {
 pub(crate) fn open(file: impl AsRef<Path>) -> DiskStore {
     DiskStore::open(file)
         .unwrap()
-        .with_write_wait(std::time::Duration::from_secs(3600))
+        .with_write_wait(std::time::Duration::from_hours(1))
 }
 
 pub(crate) fn restored(directory: impl AsRef<Path>) -> Option<Snapshot> {

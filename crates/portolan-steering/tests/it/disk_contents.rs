@@ -93,7 +93,7 @@ async fn restored_route_configurations_and_empty_types_equal_the_published_ones(
         routes.clone(),
         routes.clone().version("0".repeat(32)),
         routes.clone().alias("other"),
-        routes.ttl(Duration::from_secs(60)).on_demand(true),
+        routes.ttl(Duration::from_mins(1)).on_demand(true),
     ] {
         let mut snapshot = Snapshot::builder();
         snapshot.insert(routes).unwrap();

@@ -16,7 +16,7 @@ use crate::bed::{Envoy, GROUP, INLINE_KEY, Replica, fleet, model, run, with};
 use crate::disk::{on_disk, open, restored};
 
 /// The time after an edit by which the index has it.
-const LATEST_INDEX_WRITE: Duration = Duration::from_secs(600);
+const LATEST_INDEX_WRITE: Duration = Duration::from_mins(10);
 
 fn edited(host: u32) -> Snapshot {
     with(&model("a"), [fixture::endpoints("a", host)])
@@ -335,7 +335,7 @@ fn change_at_random(model: &Snapshot, random: &mut fastrand::Rng) -> Snapshot {
         0 => (CLUSTER, fixture::cluster(&*name)),
         1 => (SECRET, fixture::secret(&*name)),
         2 => (RUNTIME, fixture::runtime(&*name)),
-        3 => (ENDPOINT, endpoints.ttl(Duration::from_secs(60))),
+        3 => (ENDPOINT, endpoints.ttl(Duration::from_mins(1))),
         4 => {
             next.set_label(CLUSTER, name);
             return next.build();

@@ -1,5 +1,6 @@
 //! A damaged, locked, full or shared file, and backups.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{Seek, SeekFrom, Write};
 use std::path::Path;
@@ -245,10 +246,8 @@ async fn a_locked_file_stops_no_publication_of_any_group() {
         }
     }
     let holds = cache.steering().status("g0").unwrap().holds;
-    assert!(matches!(
-        holds[0].cause,
-        HoldCause::StoreSlow | HoldCause::StoreFailed
-    ));
+    assert_matches!(holds[0].cause,
+        HoldCause::StoreSlow | HoldCause::StoreFailed);
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ use crate::bed::{GROUP, Replica, fleet, model, run, with};
 /// Advances the time by minutes. A `sleep` would run the tasks that wake each second 86,400 times for a day.
 pub(crate) async fn pass_hours(hours: u32) {
     for _ in 0..hours * 60 {
-        advance(Duration::from_secs(60)).await;
+        advance(Duration::from_mins(1)).await;
         // Unlike `advance`, a `sleep` waits for the blocking tasks, which a busy machine runs late.
         sleep(Duration::from_millis(1)).await;
     }

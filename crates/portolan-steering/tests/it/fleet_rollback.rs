@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::Snapshot;
@@ -75,27 +76,22 @@ async fn all_groups_on_all_replicas_return_to_a_label_or_a_time() {
         mesh.steering(0).release_fleet().await.unwrap();
         mesh.run(2).await;
         assert_eq!(mesh.revisions(), "5".repeat(13));
-        assert!(matches!(
-            steering.release_fleet().await,
-            Err(SteeringError::NothingToRelease)
-        ));
+        assert_matches!(steering.release_fleet().await,
+            Err(SteeringError::NothingToRelease));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unknown_label_or_time_is_an_error_and_changes_nothing() {
     let mesh = Mesh::start(plain, 2).await;
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     for to in [
         label("v9"),
         Revision::Time(SystemTime::now() - hour),
         Revision::Time(SystemTime::now() + hour),
     ] {
         let result = mesh.steering(0).rollback_fleet(to).await;
-        assert!(
-            matches!(result, Err(SteeringError::UnknownRevision(_))),
-            "{result:?}"
-        );
+        assert_matches!(result, Err(SteeringError::UnknownRevision(_)));
     }
     assert!(mesh.steering(0).fleet_status().rollback.is_none());
 }

@@ -310,7 +310,7 @@ async fn a_shared_rollout_waits_for_the_new_group_that_replaces_a_lost_canary() 
 
 /// A step whose health check takes `seconds`, and fails for the node `old`.
 fn checking(seconds: u64) -> SteeringBuilder {
-    let plan = plan([Step::label("canary", "true")]).with_timeout(Duration::from_secs(60));
+    let plan = plan([Step::label("canary", "true")]).with_timeout(Duration::from_mins(1));
     Steering::builder().with_rollout(plan.with_health_check(move |canary| async move {
         if canary.nodes == ["old"] {
             tokio::time::sleep(Duration::from_secs(seconds)).await;

@@ -257,7 +257,7 @@ async fn a_new_replica_obeys_a_rollback_and_a_quarantine_of_format_1() {
 }
 
 fn in_steps(store: MemoryStore) -> SteeringBuilder {
-    let step = Step::percent(50).with_soak_time(Duration::from_secs(600));
+    let step = Step::percent(50).with_soak_time(Duration::from_mins(10));
     Steering::builder()
         .with_decisions(store)
         .with_rollout(RolloutPlan::new([step]))

@@ -17,7 +17,7 @@ use crate::remote::Remote;
 const NODES: usize = 6;
 
 fn settings(case: &str) -> SteeringBuilder {
-    let first = Step::label("canary", "true").with_soak_time(Duration::from_secs(60));
+    let first = Step::label("canary", "true").with_soak_time(Duration::from_mins(1));
     match case {
         "rolling" | "failed" => Steering::builder().with_rollout(RolloutPlan::new([first])),
         _ => Steering::builder().with_quarantine(),

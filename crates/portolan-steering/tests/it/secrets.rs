@@ -1,5 +1,7 @@
 //! Older configurations whose secrets the model or a store does not have.
 
+use std::assert_matches;
+
 use portolan_core::well_known::SECRET;
 use portolan_steering::{HoldCause, MemoryStore, Steering, SteeringError, Until};
 use portolan_testkit::fixture::{self, Fixture};
@@ -146,9 +148,7 @@ async fn a_rollback_to_a_renamed_secret_is_an_error_until_the_model_has_it_again
     replica.publish(&renamed);
     let steering = replica.0.steering();
     let result = steering.rollback(GROUP, to, Until::Released).await;
-    assert!(
-        matches!(result, Err(SteeringError::MissingSecret(reason)) if reason.contains("secret \"old\""))
-    );
+    assert_matches!(result, Err(SteeringError::MissingSecret(reason)) if reason.contains("secret \"old\""));
     assert!(steering.preview_rollback(GROUP, to).is_err());
     assert_eq!(replica.events(), []);
 

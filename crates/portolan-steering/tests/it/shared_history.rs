@@ -202,7 +202,7 @@ async fn a_group_of_other_replicas_is_listed_until_a_day_after_its_last_node() {
     assert_eq!(has_had("b"), None);
     for expected in [[Some(true), Some(false)], [None, None]] {
         for _ in 0..26 {
-            tokio::time::advance(std::time::Duration::from_secs(3600)).await;
+            tokio::time::advance(std::time::Duration::from_hours(1)).await;
             run(&mut [], 2).await;
         }
         assert_eq!([has_had("b"), has_had("x")], expected);

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use portolan_core::Snapshot;
 use portolan_steering::{Steering, SteeringBuilder, SteeringError};
 use portolan_testkit::fixture;
@@ -72,7 +74,7 @@ async fn nodes_of_other_groups_cannot_quarantine_a_resource_that_a_node_of_the_g
             .all(|node| node.envoy.client.clusters().contains_key("x"))
     );
     let again = mesh.steering(0).release_fleet_quarantine().await;
-    assert!(matches!(again, Err(SteeringError::NothingToRelease)));
+    assert_matches!(again, Err(SteeringError::NothingToRelease));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -234,7 +235,7 @@ async fn a_command_for_one_group_cancels_repeats_and_completes_the_rollout_of_al
     mesh.run(1).await;
     assert_eq!(mesh.revisions(), "2".repeat(12));
     let late = mesh.steering(1).cancel_shared_rollout(id).await;
-    assert!(matches!(late, Err(SteeringError::NoRollout)));
+    assert_matches!(late, Err(SteeringError::NoRollout));
 }
 
 #[tokio::test(start_paused = true)]
@@ -443,10 +444,7 @@ async fn a_shared_rollout_ends_when_its_last_group_returns_to_the_earlier_model(
     mesh.publish(|group| own(group, 1));
     mesh.run(3).await;
     let cancelled = mesh.steering(0).cancel_shared_rollout(id).await;
-    assert!(
-        matches!(cancelled, Err(SteeringError::NoRollout)),
-        "{cancelled:?}"
-    );
+    assert_matches!(cancelled, Err(SteeringError::NoRollout));
 }
 
 #[tokio::test(start_paused = true)]

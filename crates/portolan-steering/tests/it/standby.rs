@@ -374,7 +374,7 @@ async fn a_restored_rollout_that_has_failed_stays_failed_without_nodes() {
 #[tokio::test(start_paused = true)]
 async fn a_process_without_nodes_does_not_end_the_rollout_of_another_one_that_shares_its_file() {
     let directory = tempdir().unwrap();
-    let step = Step::label("canary", "true").with_soak_time(Duration::from_secs(600));
+    let step = Step::label("canary", "true").with_soak_time(Duration::from_mins(10));
     let plan = RolloutPlan::new([step]);
     let steering = || on_disk(&directory).with_rollout(plan.clone());
     let (old, mut fleet) = fleet(steering(), 6).await;

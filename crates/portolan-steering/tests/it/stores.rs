@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::SnapshotWriter;
@@ -58,7 +59,7 @@ async fn changes_and_rollbacks_work_during_an_outage_of_the_store_and_are_shared
         .steering()
         .rollback(GROUP, good, Until::ModelChanges)
         .await;
-    assert!(matches!(result, Err(SteeringError::NotStored(_))));
+    assert_matches!(result, Err(SteeringError::NotStored(_)));
     run(&mut envoys, 1).await;
     assert_eq!((&*routes(&envoys), cut.status().errors.len()), ("aab", 1));
     remote.set(Link::Works);
@@ -309,13 +310,8 @@ async fn a_command_for_a_rollout_that_another_replica_has_ended_is_an_error() {
     }
     let [first, second] = replicas.each_ref().map(|replica| replica.0.steering());
     let results = tokio::join!(first.complete_rollout(GROUP), second.cancel_rollout(GROUP));
-    assert!(
-        matches!(
-            results,
-            (Ok(()), Err(SteeringError::RolloutEnded)) | (Err(SteeringError::RolloutEnded), Ok(()))
-        ),
-        "{results:?}"
-    );
+    assert_matches!(results,
+            (Ok(()), Err(SteeringError::RolloutEnded)) | (Err(SteeringError::RolloutEnded), Ok(())));
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,7 +54,7 @@ async fn with_a_quarantine_a_new_configuration_wakes_all_streams_but_endpoints_d
 async fn with_a_store_endpoints_wake_only_their_subscribers() {
     let directory = tempfile::tempdir().unwrap();
     let disk = DiskStore::open(directory.path().join("state.db")).unwrap();
-    let disk = disk.with_write_wait(Duration::from_secs(60));
+    let disk = disk.with_write_wait(Duration::from_mins(1));
     assert_eq!(
         woken(Steering::builder().with_disk(disk)).await[0],
         [true, false]

@@ -33,7 +33,7 @@ struct Args {
 }
 
 /// The longest time between two attempts to re-send a NACKed resource.
-const LONGEST_RETRY: Duration = Duration::from_secs(600);
+const LONGEST_RETRY: Duration = Duration::from_mins(10);
 
 #[tokio::main]
 async fn main() -> ExitCode {

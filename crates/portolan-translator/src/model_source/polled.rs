@@ -116,6 +116,7 @@ impl<M, F> fmt::Debug for Polled<M, F> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::{Arc, Mutex};
 
     use tokio::time::sleep;
@@ -159,7 +160,7 @@ mod tests {
         set(&database, "1", 35).await;
         set(&database, "error", 100).await;
         let status = follower.status();
-        assert!(matches!(status.state(), SourceState::Unavailable(_)));
+        assert_matches!(status.state(), SourceState::Unavailable(_));
         assert!(database.lock().unwrap().calls <= 14);
         set(&database, "hangs", 45).await;
         let status = follower.status().to_string();

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::{Cause, Names, PastDenial};
 
 /// The lag from which a source without an error counts as silent.
-pub(super) const MAX_LAG: Duration = Duration::from_secs(60);
+pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
 
 /// The bytes of a reason that precedes the causes of frozen resources. A problem keeps 1,024 characters.
 const MAX_REASON_LEN: usize = 990;

@@ -34,7 +34,7 @@ impl Default for Config {
             deadline: Duration::from_secs(10),
             concurrency: 4,
             enter_scope: None,
-            linger: Duration::from_secs(60),
+            linger: Duration::from_mins(1),
             mass_deletion_guard: Some(MassDeletionGuard::default()),
             checks_bodies: true,
             passes_users_gates: false,

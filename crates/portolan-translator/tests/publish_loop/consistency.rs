@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -103,7 +104,7 @@ const MISSING: &str = "Cluster \"b\" › name \"b\": there is no such ClusterLoa
 async fn b74_inconsistent_resources_are_reported_and_published() {
     let checked = Checked::by(Checks::new(Namesakes));
     let [edge, mesh] = checked.settle(Clusters(&["b"], false)).await;
-    assert!(matches!(edge.outcome, Outcome::Published { .. }));
+    assert_matches!(edge.outcome, Outcome::Published { .. });
     assert_eq!(findings(&edge), [MISSING]);
     assert!(findings(&mesh).is_empty());
     assert_eq!(checked.clusters("edge"), 1);
@@ -126,11 +127,11 @@ async fn b74_a_denied_snapshot_affects_only_its_group() {
     let inconsistent = refusal.reason().downcast_ref::<Inconsistent>().unwrap();
     assert_eq!(inconsistent.report().count(FindingKind::Missing), 2);
     assert!(findings(&edge).contains(&MISSING.to_owned()));
-    assert!(matches!(mesh.outcome, Outcome::Published { .. }));
+    assert_matches!(mesh.outcome, Outcome::Published { .. });
     assert_eq!((checked.clusters("edge"), checked.clusters("mesh")), (1, 2));
 
     let [edge, _] = checked.settle(Clusters(&["a", "b"], true)).await;
-    assert!(matches!(edge.outcome, Outcome::Published { .. }));
+    assert_matches!(edge.outcome, Outcome::Published { .. });
     assert_eq!(checked.clusters("edge"), 2);
 }
 

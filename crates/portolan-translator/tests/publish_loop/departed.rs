@@ -1,5 +1,7 @@
 //! Groups whose nodes leave during a denial, and the advice in the guard's errors.
 
+use std::assert_matches;
+
 use portolan_translator::{ConfirmError, MassDeletion, MassDeletionGuard, Outcome, PublishError};
 use tokio::time::sleep;
 
@@ -145,7 +147,7 @@ async fn only_a_denial_that_can_be_confirmed_advises_a_confirmation() {
             panic!("{error}");
         };
         let outcome = &reports.get(&edge).unwrap().outcome;
-        assert!(matches!(outcome, Outcome::Denied(error) if error.reason().is::<MassDeletion>()));
+        assert_matches!(outcome, Outcome::Denied(error) if error.reason().is::<MassDeletion>());
         match bed.publisher.confirm_deletion(&edge).await {
             Ok(()) => assert!(can_confirm),
             Err(ConfirmError::NothingDenied(_)) => assert!(!can_confirm),

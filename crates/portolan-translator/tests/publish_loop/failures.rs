@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -22,7 +23,7 @@ async fn after_an_error_the_last_known_good_snapshot_is_kept() {
     bed.settle(Model::failing()).await;
     assert_eq!(bed.served("edge").unwrap(), ["good"]);
     let report = bed.report("edge");
-    assert!(matches!(report.outcome, Outcome::TranslateFailed(_)));
+    assert_matches!(report.outcome, Outcome::TranslateFailed(_));
     assert!(report.outcome.to_string().contains("no such backend"));
 
     bed.settle(Model::of(["better"])).await;
@@ -63,10 +64,8 @@ async fn timed_out(latch: &Opener) -> Bed {
 async fn after_a_timeout_the_last_known_good_snapshot_is_kept() {
     let latch = Opener::default();
     let bed = timed_out(&latch).await;
-    assert!(matches!(
-        bed.report("edge").outcome,
-        Outcome::TimedOut { stage: Stage::Translate, deadline, .. } if deadline == ms(500)
-    ));
+    assert_matches!(bed.report("edge").outcome,
+        Outcome::TimedOut { stage: Stage::Translate, deadline, .. } if deadline == ms(500));
     assert_eq!(bed.served("edge").unwrap(), ["good"]);
 }
 
@@ -89,10 +88,8 @@ async fn a_late_result_is_discarded_after_a_newer_translation() {
     latch.open();
     sleep(ms(1000)).await;
     assert_eq!(bed.served("edge").unwrap(), ["good"]);
-    assert!(matches!(
-        bed.report("edge").outcome,
-        Outcome::TranslateFailed(_)
-    ));
+    assert_matches!(bed.report("edge").outcome,
+        Outcome::TranslateFailed(_));
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,14 +103,12 @@ async fn hanging_translations_use_a_limited_number_of_threads() {
         bed.translations_begin(1).await;
         advance(ms(500)).await;
         bed.publisher.flush().await.unwrap();
-        assert!(matches!(
-            bed.report("edge").outcome,
-            Outcome::TimedOut { .. }
-        ));
+        assert_matches!(bed.report("edge").outcome,
+            Outcome::TimedOut { .. });
     }
     bed.publisher.update(Model::of(["good"])).unwrap();
     bed.publisher.flush().await.unwrap();
-    assert!(matches!(bed.report("edge").outcome, Outcome::NotTried));
+    assert_matches!(bed.report("edge").outcome, Outcome::NotTried);
 
     latch.open();
     bed.until_served("edge", &["good"]).await;

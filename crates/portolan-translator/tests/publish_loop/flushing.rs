@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use portolan_core::SnapshotWriter;
 use portolan_core::well_known::CLUSTER;
 use portolan_translator::Outcome;
@@ -24,10 +26,8 @@ async fn a_flush_waits_for_the_debounce_and_does_not_shorten_it() {
     assert_eq!(bed.elapsed(), ms(101));
     let report = reports.get(&"edge".to_owned()).unwrap();
     assert_eq!(report.revision, revision);
-    assert!(matches!(
-        report.outcome,
-        Outcome::Published { generation, .. } if generation.get() == 2
-    ));
+    assert_matches!(report.outcome,
+        Outcome::Published { generation, .. } if generation.get() == 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use portolan_core::well_known::CLUSTER;
 use portolan_translator::{
     Change, Gate, GateError, MassDeletion, Outcome, Proposal, PublishReport, Stage,
@@ -147,11 +149,9 @@ async fn a_snapshot_is_not_published_if_a_gate_panics() {
     bed.settle(Model::of(["a"])).await;
     assert_eq!(bed.served("edge"), None);
     let outcome = &bed.report("edge").outcome;
-    assert!(matches!(
-        outcome,
+    assert_matches!(outcome,
         Outcome::Panicked {
             stage: Stage::Gates,
             ..
-        }
-    ));
+        });
 }

@@ -1,5 +1,7 @@
 //! Groups whose translations never return must leave a thread for the others.
 
+use std::assert_matches;
+
 use portolan_translator::{Change, Outcome};
 use tokio::time::advance;
 
@@ -26,10 +28,8 @@ async fn time_out(bed: &Bed, group: &str, latch: &Opener) {
     latch.latch().holds_one().await;
     advance(ms(500)).await;
     bed.publisher.flush().await.unwrap();
-    assert!(matches!(
-        bed.report(group).outcome,
-        Outcome::TimedOut { .. }
-    ));
+    assert_matches!(bed.report(group).outcome,
+        Outcome::TimedOut { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -41,7 +41,7 @@ async fn a_hanging_group_leaves_the_last_thread_and_is_retried_when_one_returns(
     }
     update(&bed, &["stuck", "healthy"], Model::of(["next"]));
     bed.publisher.flush().await.unwrap();
-    assert!(matches!(bed.report("stuck").outcome, Outcome::NotTried));
+    assert_matches!(bed.report("stuck").outcome, Outcome::NotTried);
     assert_eq!(bed.served("healthy").unwrap(), ["next"]);
 
     latch.open();
@@ -73,7 +73,7 @@ async fn two_hanging_groups_take_turns_on_the_second_last_thread() {
     while bed.report("b").revision == before {
         tokio::task::yield_now().await;
     }
-    assert!(matches!(bed.report("b").outcome, Outcome::NotTried));
+    assert_matches!(bed.report("b").outcome, Outcome::NotTried);
 
     briefly.open();
     bed.until_served("b", &["fixed"]).await;
@@ -89,7 +89,7 @@ async fn new_groups_get_the_newest_model_after_a_hang_on_the_last_accepted_one()
         .await
         .unwrap();
     bed.settle(Model::numbered(0..0)).await;
-    assert!(matches!(bed.report("old").outcome, Outcome::Denied(_)));
+    assert_matches!(bed.report("old").outcome, Outcome::Denied(_));
 
     bed.node_connects("new");
     latch.latch().holds_one().await;

@@ -1,5 +1,6 @@
 //! An incremental translator.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -224,13 +225,11 @@ async fn after_a_panic_the_next_change_is_translated_in_full() {
     bed.model.insert("c", "1");
     bed.hand_in(&["c", "fatal"]);
     let report = bed.flush().await;
-    assert!(matches!(
-        report.outcome,
+    assert_matches!(report.outcome,
         Outcome::Panicked {
             stage: Stage::Translate,
             ..
-        }
-    ));
+        });
     assert_eq!(report.extent, Extent::Details);
     assert_eq!(bed.served(), ["a=1", "b=1"]);
     bed.calls();
@@ -288,9 +287,7 @@ async fn a_detail_without_an_effect_is_not_published() {
     let first = bed.snapshot();
     bed.hand_in(&["a"]);
     let report = bed.flush().await;
-    assert!(
-        matches!(report.outcome, Outcome::Unchanged { generation, .. } if generation.get() == 1)
-    );
+    assert_matches!(report.outcome, Outcome::Unchanged { generation, .. } if generation.get() == 1);
     assert!(report.diff.is_empty());
     assert_eq!(bed.snapshot().id(), first.id());
     bed.hand_in(&["b"]);

@@ -1,5 +1,6 @@
 //! A wait for a minimum number of nodes, and the text of its report.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::well_known::CLUSTER;
@@ -190,7 +191,7 @@ async fn a_wait_for_missing_nodes_fails_when_the_loop_ends() {
         bed.task.abort();
     };
     let (result, ()) = tokio::join!(bed.publisher.wait(scope, ms(10_000)), end_loop);
-    assert!(matches!(result, Err(WaitError::Closed(_))));
+    assert_matches!(result, Err(WaitError::Closed(_)));
     assert_eq!(bed.elapsed(), ms(150));
 }
 

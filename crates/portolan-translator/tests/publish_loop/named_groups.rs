@@ -2,6 +2,7 @@
 //!
 //! Tests with a blocked translator use the real clock, because a paused one stands still while a translation runs.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -134,7 +135,7 @@ async fn a_named_publish_fails_when_the_loop_ends() {
             assert!(is_blocked(&mut call).await);
         }
         tenants.task.abort();
-        assert!(matches!(promptly(call).await, Err(PublishError::Closed(_))));
+        assert_matches!(promptly(call).await, Err(PublishError::Closed(_)));
     }
 }
 

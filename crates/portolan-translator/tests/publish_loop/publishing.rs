@@ -1,5 +1,7 @@
 //! `Publisher::publish` and its errors.
 
+use std::assert_matches;
+
 use portolan_translator::{Change, PublishError};
 
 use crate::bed::{Bed, Model};
@@ -39,7 +41,7 @@ async fn publish_returns_the_reason_if_a_group_was_not_published() {
         tokio::task::yield_now().await;
     }
     let closed = bed.publisher.publish(Model::of(["c"])).await;
-    assert!(matches!(closed, Err(PublishError::Closed(_))));
+    assert_matches!(closed, Err(PublishError::Closed(_)));
 }
 
 #[tokio::test(start_paused = true)]

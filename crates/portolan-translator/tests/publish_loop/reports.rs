@@ -1,5 +1,6 @@
 //! Tests the contents of reports.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use portolan_core::SnapshotWriter;
@@ -89,13 +90,11 @@ async fn a_timeout_in_a_gate_is_reported_for_the_gate() {
     advance(ms(500)).await;
     bed.publisher.flush().await.unwrap();
     let report = bed.report("edge");
-    assert!(matches!(
-        report.outcome,
+    assert_matches!(report.outcome,
         Outcome::TimedOut {
             stage: Stage::Gates,
             ..
-        }
-    ));
+        });
     assert_eq!(
         (report.times.translate, report.times.gates),
         (ms(0), ms(500))
@@ -137,6 +136,6 @@ async fn after_a_failure_the_same_publication_is_still_current() {
     assert_eq!(bed.report("edge").outcome.generation(), None);
     bed.settle(Model::of(["good"])).await;
     let again = bed.report("edge");
-    assert!(matches!(again.outcome, Outcome::Unchanged { .. }));
+    assert_matches!(again.outcome, Outcome::Unchanged { .. });
     assert_eq!(again.outcome.generation(), published);
 }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::bed::{Bed, Model};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write the input")]
@@ -71,13 +71,13 @@ async fn without_verdict() -> (Bed, ScriptedGate) {
 #[tokio::test(start_paused = true)]
 async fn a_change_is_published_when_the_gate_works_again() {
     let (bed, gate) = without_verdict().await;
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     assert_eq!(gate.delays(), [1, 2, 4, 8, 16, 16]);
     assert_eq!(bed.served("edge").unwrap(), ["old"]);
     let problem = bed.publisher.status().problems().remove(0);
     assert_eq!(problem.cause, Cause::GateUnavailable);
     assert_eq!(&*problem.reason, "cannot write the input: the disk is full");
-    assert!(problem.age() >= Duration::from_secs(60));
+    assert!(problem.age() >= Duration::from_mins(1));
 
     gate.set(Answer::Allow);
     sleep(Duration::from_secs(16)).await;
@@ -91,7 +91,7 @@ async fn a_change_is_published_when_the_gate_works_again() {
 #[tokio::test(start_paused = true)]
 async fn a_denial_ends_the_retries_and_resets_their_delay() {
     let (bed, gate) = without_verdict().await;
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     gate.set(Answer::Deny);
     sleep(HOUR).await;
     assert_eq!(gate.calls.lock().unwrap().len(), 1);

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use crate::bed::{Latch, Opener, message};
 use crate::memory_cache::MemoryCache;
 
-pub(crate) const LINGER: Duration = Duration::from_secs(60);
+pub(crate) const LINGER: Duration = Duration::from_mins(1);
 pub(crate) const TENANTS: Table<Tenant> = Table::new("tenants");
 /// Has one row, with the empty key.
 pub(crate) const SHARED: Table<Tenant> = Table::new("shared");
@@ -88,7 +88,7 @@ impl Tenants {
         let (publisher, publish_loop) = builder
             .with_tracker(Arc::clone(&tracker))
             .with_linger(LINGER)
-            .with_deadline(Duration::from_secs(3600))
+            .with_deadline(Duration::from_hours(1))
             .build();
         Self {
             publisher,

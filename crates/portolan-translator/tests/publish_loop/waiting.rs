@@ -1,5 +1,7 @@
 //! Tests `Publisher::wait`. The tests report the events of streams to the tracker, as a cache does.
 
+use std::assert_matches;
+
 use portolan_core::{DeliverySink, Generation, Node, Settlement, ViewId};
 use portolan_translator::{Change, NodeOutcome, Outcome, Publishing, WaitError, WaitReport, WaitScope};
 use tokio::task::{JoinHandle, yield_now};
@@ -118,10 +120,8 @@ async fn a_wait_for_an_unchanged_model_uses_the_existing_publication() {
         .wait(WaitScope::all(), ms(10_000))
         .await
         .unwrap();
-    assert!(matches!(
-        bed.report("edge").outcome,
-        Outcome::Unchanged { .. }
-    ));
+    assert_matches!(bed.report("edge").outcome,
+        Outcome::Unchanged { .. });
     assert_eq!(outcomes(&waited), ["edge/a ACKed"]);
     assert_eq!(
         bed.elapsed(),
@@ -148,7 +148,7 @@ async fn a_group_that_is_not_published_does_not_delay_the_wait() {
         (group.as_str(), edge.publishing()),
         ("edge", Publishing::NotPublished)
     );
-    assert!(matches!(edge.report().unwrap().outcome, Outcome::Denied(_)));
+    assert_matches!(edge.report().unwrap().outcome, Outcome::Denied(_));
     assert_eq!(edge.nodes().count(), 0);
     assert!(!waited.is_accepted());
     assert_eq!(bed.elapsed(), ms(100));
@@ -200,7 +200,7 @@ async fn an_ack_of_a_newer_publication_counts() {
     bed.stream_settles(1, "edge", newer);
     let waited = waiting.await.unwrap();
     let (_, _, outcome) = waited.nodes().next().unwrap();
-    assert!(matches!(outcome, NodeOutcome::Superseded { by, .. } if *by == newer));
+    assert_matches!(outcome, NodeOutcome::Superseded { by, .. } if *by == newer);
     assert!(waited.is_accepted());
 }
 
@@ -250,7 +250,7 @@ async fn the_wait_returns_an_error_when_the_loop_ends() {
     let publisher = bed.publisher.clone();
     let waiting = tokio::spawn(async move { publisher.wait(WaitScope::all(), ms(10_000)).await });
     bed.task.abort();
-    assert!(matches!(waiting.await.unwrap(), Err(WaitError::Closed(_))));
+    assert_matches!(waiting.await.unwrap(), Err(WaitError::Closed(_)));
     let again = bed.publisher.wait(WaitScope::all(), ms(1)).await;
-    assert!(matches!(again, Err(WaitError::Closed(_))));
+    assert_matches!(again, Err(WaitError::Closed(_)));
 }

@@ -1,5 +1,6 @@
 //! One worker translates many groups, one after the other.
 
+use std::assert_matches;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -144,7 +145,7 @@ async fn each_translation_of_a_worker_has_the_whole_deadline() {
     bed.pass(1).await;
     bed.publisher.flush().await.unwrap();
     let report = bed.publisher.last_report(&hanging.group).unwrap();
-    assert!(matches!(report.outcome, Outcome::TimedOut { .. }));
+    assert_matches!(report.outcome, Outcome::TimedOut { .. });
     assert!(bed.is_current("g02"));
 }
 
@@ -156,7 +157,7 @@ async fn a_panic_ends_only_one_translation_of_a_worker() {
     bed.pass(1).await;
     bed.publisher.flush().await.unwrap();
     let report = bed.publisher.last_report(&"g01".to_owned()).unwrap();
-    assert!(matches!(report.outcome, Outcome::Panicked { .. }));
+    assert_matches!(report.outcome, Outcome::Panicked { .. });
     assert!(bed.is_current("g00") && bed.is_current("g02"));
 }
 

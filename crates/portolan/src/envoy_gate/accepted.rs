@@ -11,7 +11,7 @@ use portolan_core::{Snapshot, TypeUrl, Version};
 const MAX_ACCEPTED: usize = 64;
 
 /// A verdict also depends on the machine, for example on certificate files, so it expires.
-const MAX_AGE: Duration = Duration::from_secs(60);
+const MAX_AGE: Duration = Duration::from_mins(1);
 
 pub(crate) type Content = Vec<(TypeUrl, Version)>;
 

@@ -355,7 +355,7 @@ impl ErrorRateCheck {
         let mut samples = self.shared.samples.subscribe();
         let began = Instant::now();
         // A year is no limit, and fits into each clock.
-        let deadline = began + self.max_wait.min(Duration::from_secs(365 * 86_400));
+        let deadline = began + self.max_wait.min(Duration::from_hours(365 * 24));
         let mut sides = <[Side; 2]>::default();
         let mut interval = Duration::ZERO;
         loop {

@@ -13,7 +13,7 @@ use super::errors::{SIGNIFICANT, deviance};
 use super::sample::Sample;
 
 /// The time in which a report loses two thirds of its weight in the usual rate of its node.
-const MEMORY: Duration = Duration::from_secs(300);
+const MEMORY: Duration = Duration::from_mins(5);
 /// A node has a usual rate after reports for this time.
 const MIN_HISTORY: Duration = Duration::from_secs(15);
 const MAX_NODES: usize = 100_000;

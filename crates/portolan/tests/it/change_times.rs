@@ -37,7 +37,7 @@ async fn a_change_is_measured_until_its_ack_and_a_reconnect_is_not() {
         client.accept().await.unwrap();
         let settled = plane
             .publisher()
-            .wait(WaitScope::all(), Duration::from_secs(60));
+            .wait(WaitScope::all(), Duration::from_mins(1));
         let (_, _) = tokio::join!(
             settled,
             timeout(Duration::from_secs(1), client.responses.message())
@@ -53,7 +53,7 @@ async fn a_change_is_measured_until_its_ack_and_a_reconnect_is_not() {
         client.ack(&second);
         let settled = plane
             .publisher()
-            .wait(WaitScope::all(), Duration::from_secs(60));
+            .wait(WaitScope::all(), Duration::from_mins(1));
         let (_, _) = tokio::join!(
             settled,
             timeout(Duration::from_secs(1), client.responses.message())

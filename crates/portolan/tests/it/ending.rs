@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -149,7 +150,7 @@ async fn an_ended_group_sends_nothing_until_the_model_has_it_again() {
 
         delete(&plane).await;
         let report = plane.publisher().last_report(&"a".to_owned()).unwrap();
-        assert!(matches!(report.outcome, Outcome::NoSuchGroup));
+        assert_matches!(report.outcome, Outcome::NoSuchGroup);
         assert!(plane.snapshots().get(&"a".to_owned()).is_none());
         renew(&plane).await;
         let mut new = connect(&plane, "a").await;
@@ -252,7 +253,7 @@ async fn a_restart_without_the_source_does_not_restore_an_ended_group() {
             "the disk has other groups",
         )
     };
-    let wait = portolan_harness::eventually("the write", Duration::from_secs(60), only_b_remains);
+    let wait = portolan_harness::eventually("the write", Duration::from_mins(1), only_b_remains);
     wait.await.unwrap();
 }
 

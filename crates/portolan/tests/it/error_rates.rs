@@ -43,7 +43,7 @@ async fn a_lone_canary_is_compared_with_the_nodes_of_another_replica() {
                 if !is_lagging {
                     second.publish(2).await.unwrap();
                 }
-                sleep(Duration::from_secs(60)).await;
+                sleep(Duration::from_mins(1)).await;
                 let events = second.steering().unwrap().status("edge").unwrap().events;
                 assert!(
                     events[0].text.contains(expected),
@@ -60,10 +60,10 @@ async fn a_failing_canary_is_rolled_back_while_the_store_is_down() {
     let plane = start(&store, Sharing::Never, &[("canary", [0, 1000])]).await;
     let _second = start(&store, Sharing::Never, &[("a", USUAL)]).await;
     store.fails.store(true, Ordering::Relaxed);
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
 
     plane.publish(2).await.unwrap();
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     let status = plane.steering().unwrap().status("edge").unwrap();
     assert!(status.rollback.is_some(), "{status:?}");
 }

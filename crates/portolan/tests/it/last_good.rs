@@ -44,7 +44,7 @@ fn translate(model: &Model, _: &String, out: &mut SnapshotBuilder) -> Result<(),
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn process<T>(directory: &Path, run: impl AsyncFnOnce(Plane) -> T) -> T {
     let disk = DiskStore::open(directory.join("state.db")).unwrap();
-    let steering = Steering::builder().with_disk(disk.with_write_wait(Duration::from_secs(60)));
+    let steering = Steering::builder().with_disk(disk.with_write_wait(Duration::from_mins(1)));
     let builder = ControlPlane::builder(NodeId::default(), translate);
     run(builder.with_steering(steering).start()).await
 }

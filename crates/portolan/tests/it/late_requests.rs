@@ -279,7 +279,7 @@ async fn a_rollout_waits_for_all_first_requests_of_a_reconnected_canary() {
 
         request_other_types(&mut client);
         answer_all(&mut client, rejected.as_ref()).await;
-        sleep(Duration::from_secs(60)).await;
+        sleep(Duration::from_mins(1)).await;
         let status = status();
         assert!(status.rollout.is_none());
         assert_eq!(status.served == status.model, rejected.is_none());

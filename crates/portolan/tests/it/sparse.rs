@@ -8,6 +8,7 @@
 ))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -160,13 +161,13 @@ async fn waits_and_the_page_count_a_stream_that_was_not_woken() {
 
         plane.publish(ports(4, 2)).await.unwrap();
         assert_eq!(outcomes(&plane).await[1], NodeOutcome::Acked);
-        assert!(matches!(turns.take(), [turns, 0] if turns > 0));
+        assert_matches!(turns.take(), [turns, 0] if turns > 0);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_wait_does_not_count_an_unaffected_node_from_which_a_rollout_withholds_the_model() {
-    let first = Step::nodes(|node| node.id() == "a").with_soak_time(Duration::from_secs(3600));
+    let first = Step::nodes(|node| node.id() == "a").with_soak_time(Duration::from_hours(1));
     let plan = RolloutPlan::new([first]);
     let plane = builder()
         .with_steering(Steering::builder().with_rollout(plan))

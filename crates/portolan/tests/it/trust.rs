@@ -53,7 +53,7 @@ fn bundle(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<(), B
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn process(directory: &Path, run: impl AsyncFnOnce(Plane)) {
     let disk = DiskStore::open(directory.join("state.db")).unwrap();
-    let steering = Steering::builder().with_disk(disk.with_write_wait(Duration::from_secs(60)));
+    let steering = Steering::builder().with_disk(disk.with_write_wait(Duration::from_mins(1)));
     let builder = ControlPlane::builder(NodeId::default(), Tracked::new(group));
     let plane = builder.with_steering(steering).start();
     plane.publisher().serve_group(&"edge".to_owned());

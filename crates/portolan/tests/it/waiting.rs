@@ -94,7 +94,7 @@ async fn publish(plane: &Plane, model: Model, scope: WaitScope<String>) -> JoinH
     let publisher = plane.publisher().clone();
     let wait = tokio::spawn(async move {
         let report = publisher
-            .wait(scope, Duration::from_secs(3600))
+            .wait(scope, Duration::from_hours(1))
             .await
             .unwrap();
         report.nodes().next().unwrap().2.clone()

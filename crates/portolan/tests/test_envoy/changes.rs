@@ -115,7 +115,7 @@ async fn a_drained_endpoint_gets_no_request_despite_the_merge_window() -> TestRe
 async fn a_new_endpoint_is_used_after_its_slow_health_check() -> TestResult {
     let (a, b) = (Backend::start("a").await?, Backend::start("b").await?);
     let dead = free_address()?;
-    let check = build::http_health_check("/?late_head=1500").with_timeout(Duration::from_secs(60));
+    let check = build::http_health_check("/?late_head=1500").with_timeout(Duration::from_mins(1));
     let cluster = build::eds_cluster("web").with_health_check(check);
     for (_, mut envoy) in both_variants().await {
         let address = free_address()?;

@@ -123,7 +123,7 @@ async fn a_timeout_names_the_warming_cluster() -> TestResult {
     let mut envoy = start(&builder().start()).await?;
     let model = forwarding(
         free_address()?,
-        &with_fetch_timeout(Duration::from_secs(600)),
+        &with_fetch_timeout(Duration::from_mins(10)),
     );
     assert_fails(
         envoy.apply(model).await,

@@ -25,7 +25,7 @@ enum Mistake {
 const SITES: Table<Mistake> = Table::new("sites");
 const SITE: Part<FilterChain> = Part::new("site", site);
 const NAMES: [&str; 4] = ["good", "old", "bad", "worse"];
-const DEADLINE: Duration = Duration::from_secs(300);
+const DEADLINE: Duration = Duration::from_mins(5);
 
 /// The client's address selects the site, so `good` receives all requests of the test.
 fn site(name: &str, model: &Reader, out: &mut SnapshotBuilder) -> Result<FilterChain, BoxError> {

@@ -60,7 +60,7 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
         Some(envoy) => builder
             .with_gate(EnvoyGate::new(envoy))
             // Envoy starts once for each zone, which takes seconds on a busy machine.
-            .with_publish_loop(|publish_loop| publish_loop.with_deadline(Duration::from_secs(60)))
+            .with_publish_loop(|publish_loop| publish_loop.with_deadline(Duration::from_mins(1)))
             .start(),
         None => builder.start(),
     };

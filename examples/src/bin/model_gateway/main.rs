@@ -84,7 +84,7 @@ fn translate(gateway: &Gateway, _: &String, out: &mut SnapshotBuilder) -> Result
 
     let teams = gateway.teams.iter();
     let keys = teams.flat_map(|(team, keys)| keys.iter().map(move |key| (team, key)));
-    let limit = build::local_rate_limit(gateway.requests_per_minute, Duration::from_secs(60));
+    let limit = build::local_rate_limit(gateway.requests_per_minute, Duration::from_mins(1));
     // On the virtual host, the keys hold for the first route and for the one that the body selects.
     let host = build::virtual_host("models", ["*"], routes)
         .with_filter_config("keys", &build::api_keys("x-team", keys)?)

@@ -23,7 +23,7 @@ use tokio_stream::StreamExt;
 use crate::{Gateway, Provider, read, translate};
 
 /// Only reached if a test fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 const KEY: (&str, &str) = ("authorization", "Bearer team-key");
 const JSON: (&str, &str) = ("content-type", "application/json");

@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 
 const GREETER: &str = "spiffe://example.org/greeter";
 const CART: &str = "spiffe://example.org/cart";
-const LIFETIME: Duration = Duration::from_secs(24 * 3600);
+const LIFETIME: Duration = Duration::from_hours(24);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

@@ -28,7 +28,7 @@ use tonic::transport::{ClientTlsConfig, Endpoint};
 
 /// The prefix of the identities with which sidecars connect to the control plane.
 const SIDECARS: &str = "spiffe://example.org/workload/";
-const LIFETIME: Duration = Duration::from_secs(3600);
+const LIFETIME: Duration = Duration::from_hours(1);
 
 type Plane = ControlPlane<Tables, String>;
 

@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 /// Only reached if the test fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const TYPES: &str = "type.googleapis.com/envoy";
 
 /// Plays an incident with `portolan serve`.

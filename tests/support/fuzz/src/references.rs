@@ -61,7 +61,7 @@ fn stands_in(body: &Bytes, type_url: &TypeUrl) -> Facts {
         if reference.name().is_url() {
             continue;
         }
-        let written = name.strip_suffix(b"/").unwrap_or(name);
+        let written = name.trim_suffix(b"/");
         let mut places = body.windows(written.len().max(1));
         assert!(name == b"*" || written.is_empty() || places.any(|place| place == written));
     }

@@ -29,7 +29,7 @@ use tonic_prost::ProstCodec;
 use crate::TestError;
 
 /// Reached only if something hangs.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Opens a connection without TLS.
 pub async fn connect(server: impl Display) -> Result<Channel, TestError> {

@@ -303,7 +303,7 @@ impl Envoy {
                 // Under load, access logs would bury the warnings.
                 .stdout(Stdio::null())
         })?;
-        let admin = eventually("the admin interface", Duration::from_secs(60), || async {
+        let admin = eventually("the admin interface", Duration::from_mins(1), || async {
             let address = process.admin_address().ok_or("it has no port yet")?;
             get(address, "/server_info").await?;
             Ok::<_, TestError>(address)

@@ -74,7 +74,7 @@ pub async fn send(
             body: text(&body),
         })
     };
-    tokio::time::timeout(Duration::from_secs(60), fetch).await?
+    tokio::time::timeout(Duration::from_mins(1), fetch).await?
 }
 
 /// Sends a request with a blocking socket, and returns the whole response. `target` is the method and the path.
@@ -85,7 +85,7 @@ pub async fn send(
 pub fn exchange(server: impl Display, target: &str, headers: &[&str], body: &str) -> String {
     let exchange = || {
         let mut stream = TcpStream::connect(server.to_string())?;
-        stream.set_read_timeout(Some(Duration::from_secs(60)))?;
+        stream.set_read_timeout(Some(Duration::from_mins(1)))?;
         let length = format!("content-length: {}", body.len());
         let head = [&["host: localhost", "connection: close", &length], headers].concat();
         let request = format!("{target} HTTP/1.1\r\n{}\r\n\r\n{body}", head.join("\r\n"));

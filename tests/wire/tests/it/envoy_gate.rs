@@ -2,6 +2,7 @@
 
 #![cfg(unix)]
 
+use std::assert_matches;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -122,13 +123,13 @@ fn an_envoy_that_exceeds_the_deadline_is_killed() {
         .with_deadline(Duration::from_millis(50))
         .validate(&snapshot());
     let error = error.unwrap_err();
-    assert!(matches!(error, EnvoyGateError::TimedOut { .. }), "{error}");
+    assert_matches!(error, EnvoyGateError::TimedOut { .. }, "{error}");
 }
 
 #[test]
 fn an_envoy_that_crashes_is_an_error_with_its_last_output() {
     let error = validate("echo dying >&2; exit 3").unwrap_err();
-    assert!(matches!(error, EnvoyGateError::Died { .. }), "{error}");
+    assert_matches!(error, EnvoyGateError::Died { .. }, "{error}");
     assert!(
         error.to_string().ends_with("exit status: 3: dying"),
         "{error}"
@@ -179,6 +180,6 @@ fn envoy_gets_the_declared_clusters_and_the_node_of_the_bootstrap() {
         gate.with_bootstrap(&bootstrap),
     ] {
         let verdict = changed.validate(&snapshot()).unwrap();
-        assert!(matches!(verdict, Verdict::Rejected(_)), "{verdict:?}");
+        assert_matches!(verdict, Verdict::Rejected(_));
     }
 }

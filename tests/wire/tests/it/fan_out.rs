@@ -18,7 +18,7 @@ const GROUP: &str = "fleet";
 const RESOURCES: usize = 1_000;
 
 /// Only ends a test that hangs. One publication sends 500 MB to all clients, which can take a busy machine more than 30 s.
-const HANG: Duration = Duration::from_secs(300);
+const HANG: Duration = Duration::from_mins(5);
 
 /// A client with its own task that reads and ACKs, and reports its newest version.
 struct Client {

@@ -155,7 +155,7 @@ fn row(line: &str, letter: char) -> Option<Vec<&str>> {
     let inside = line.trim().strip_prefix('|')?.strip_suffix('|')?;
     let cells: Vec<&str> = inside.split('|').map(str::trim).collect();
     let rest = cells.first()?.strip_prefix(letter)?;
-    let digits = rest.strip_prefix('-').unwrap_or(rest);
+    let digits = rest.trim_prefix('-');
     digits
         .starts_with(|c: char| c.is_ascii_digit())
         .then_some(cells)

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::scenario::{Contender, Kind, Scenario};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 pub(crate) struct Sample {
     /// Processor time per client, including its first responses and their ACKs.

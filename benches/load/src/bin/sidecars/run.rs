@@ -18,15 +18,15 @@ use crate::operator::Operator;
 use crate::{Args, envoy};
 
 /// Only reached if a server fails.
-const TIMEOUT: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_mins(10);
 /// During a change of all routes, the time between the last ACK of an edit and the next edit.
 const PAUSE: Duration = Duration::from_millis(300);
 /// A re-send begins at most this long after a reconnect, unless the server is busy.
 const LATEST_RESEND: Duration = Duration::from_secs(10);
 /// The store writes the index of a group at most this long after an endpoint edit.
-const LATEST_INDEX_WRITE: Duration = Duration::from_secs(600);
+const LATEST_INDEX_WRITE: Duration = Duration::from_mins(10);
 /// The store writes the first ACK of a configuration at most this long afterwards.
-const LATEST_WRITE_OF_ACKS: Duration = Duration::from_secs(60);
+const LATEST_WRITE_OF_ACKS: Duration = Duration::from_mins(1);
 
 pub(crate) async fn measure(row: &Row, measure: Measure, args: &Args) -> Result<Run, Error> {
     let certificates = Certificates::new()?;

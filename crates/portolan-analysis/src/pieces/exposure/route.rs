@@ -135,7 +135,7 @@ fn literal_start(regex: &[u8]) -> &[u8] {
         // An alternative can start with anything.
         return &[];
     }
-    let regex = regex.strip_prefix(b"^").unwrap_or(regex);
+    let regex = regex.trim_prefix(b"^");
     let is_literal = |byte: &&u8| byte.is_ascii_alphanumeric() || b"/_-".contains(byte);
     let literals = regex.iter().take_while(is_literal).count();
     // A quantifier can make the last character optional.

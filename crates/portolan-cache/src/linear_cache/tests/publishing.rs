@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Generation, Published, ResourceError};
 
@@ -46,7 +48,7 @@ fn a_batch_is_published_as_a_whole_or_not_at_all() {
         edit.upsert(resource("a", "2"))?.remove("b");
         edit.upsert(resource("", "1")).map(drop)
     });
-    assert!(matches!(failed, Err(ResourceError::Unnamed { .. })));
+    assert_matches!(failed, Err(ResourceError::Unnamed { .. }));
     assert_eq!(writer.len(), 2);
     assert_eq!(writer.get("a").unwrap().body(), &b"1"[..]);
     let edited = writer.batch(|edit| {
@@ -63,7 +65,7 @@ fn a_resource_of_another_type_is_an_error() {
     let (writer, _) = cache_of(&["a"]);
     let cluster = || Resource::builder(CLUSTER, "a", &b"1"[..]);
     let error = writer.upsert(cluster()).unwrap_err();
-    assert!(matches!(error, ResourceError::WrongType { .. }));
+    assert_matches!(error, ResourceError::WrongType { .. });
     assert!(writer.replace_all([cluster()]).is_err());
     assert_eq!(writer.len(), 1);
 }
@@ -73,7 +75,7 @@ fn duplicate_names_are_an_error_and_replace_nothing() {
     let (writer, _) = cache_of(&["a"]);
     let twice = ["1", "2"].map(|body| resource("b", body));
     let error = writer.replace_all(twice).unwrap_err();
-    assert!(matches!(error, ResourceError::Duplicate { .. }));
+    assert_matches!(error, ResourceError::Duplicate { .. });
     assert!(writer.get("a").is_some());
 }
 

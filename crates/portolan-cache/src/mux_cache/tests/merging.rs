@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::{Lookup, Name, ResourceFailure};
@@ -96,7 +97,7 @@ fn a_changed_ttl_is_passed_on() {
     a.publish(timed(60));
     let second = set(&*view, &ENDPOINT);
     let ttl = second.get("a").and_then(Resource::ttl);
-    assert_eq!(ttl, Some(Duration::from_secs(60)));
+    assert_eq!(ttl, Some(Duration::from_mins(1)));
     assert_eq!(second.diff_from(&first).retimed().len(), 1);
 }
 
@@ -114,11 +115,11 @@ fn an_error_has_the_same_precedence_as_a_resource() {
     let view = open(&mux, "n");
     let publication = load(&*view);
     let found = ["a", "b"].map(|name| publication.snapshot().lookup(&ENDPOINT, name));
-    assert!(matches!(found, [Lookup::Present(_), Lookup::Error(_)]));
+    assert_matches!(found, [Lookup::Present(_), Lookup::Error(_)]);
     a.publish(endpoints(&[]));
     let publication = load(&*view);
     let found = publication.snapshot().lookup(&ENDPOINT, "a");
-    assert!(matches!(found, Lookup::Error(_)));
+    assert_matches!(found, Lookup::Error(_));
 }
 
 #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use portolan_core::well_known::{LISTENER, ROUTE, SECRET};
 use portolan_core::{Lookup, StreamErrorKind};
 
@@ -42,15 +44,15 @@ fn the_types_of_a_part_without_a_publication_are_pending() {
     ends.publish(endpoints(&[]));
     let publication = load(&*view);
     let snapshot = publication.snapshot();
-    assert!(matches!(snapshot.lookup(&ENDPOINT, "a"), Lookup::Absent));
-    assert!(matches!(snapshot.lookup(&CLUSTER, "a"), Lookup::Pending));
+    assert_matches!(snapshot.lookup(&ENDPOINT, "a"), Lookup::Absent);
+    assert_matches!(snapshot.lookup(&CLUSTER, "a"), Lookup::Pending);
     others.publish(clusters(&[]));
     assert!(set(&*view, &CLUSTER).is_empty());
     ends.clear();
     let publication = load(&*view);
     let snapshot = publication.snapshot();
-    assert!(matches!(snapshot.lookup(&ENDPOINT, "a"), Lookup::Pending));
-    assert!(matches!(snapshot.lookup(&CLUSTER, "a"), Lookup::Absent));
+    assert_matches!(snapshot.lookup(&ENDPOINT, "a"), Lookup::Pending);
+    assert_matches!(snapshot.lookup(&CLUSTER, "a"), Lookup::Absent);
     let last = publication.generation();
     others.clear();
     assert!(view.load().is_none());

@@ -1,5 +1,7 @@
 //! Checks the invariants that the module documents.
 
+use std::assert_matches;
+
 use portolan_core::well_known::CLUSTER;
 use proptest::prelude::*;
 
@@ -84,7 +86,7 @@ fn check_entry(names: &Names<u8>, entry: &NameEntry) {
         assert!(entry.timer.is_some());
     }
     if names.outdated.contains(ticket) {
-        assert!(matches!(entry.stage, Stage::Running | Stage::Known));
+        assert_matches!(entry.stage, Stage::Running | Stage::Known);
     }
 }
 

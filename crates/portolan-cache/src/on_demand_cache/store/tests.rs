@@ -1,5 +1,7 @@
 //! Each test stops one operation between its change of the state and its publication, and runs another one.
 
+use std::assert_matches;
+
 use portolan_core::NodeId;
 use portolan_core::well_known::CLUSTER;
 
@@ -100,7 +102,7 @@ fn c235_a_name_is_pending_for_its_second_subscriber_before_the_first_one_publish
     bed.subscribe_without_publishing("od");
     bed.subscribe("od");
     let published = bed.published();
-    assert!(matches!(published.lookup(&CLUSTER, "od"), Lookup::Pending));
+    assert_matches!(published.lookup(&CLUSTER, "od"), Lookup::Pending);
 }
 
 #[test]

@@ -3,6 +3,7 @@ mod aliases;
 mod failures;
 mod stress;
 
+use std::assert_matches;
 use std::future::{Future, pending, ready};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -367,7 +368,7 @@ fn the_first_base_of_a_group_is_reported_as_a_change() {
     let writer = bed(OnDemandLimits::default()).writer;
     let set = || writer.set(&"x".to_owned(), Snapshot::empty());
     let first = set();
-    assert!(matches!(first, Published::Changed(_)), "{first:?}");
+    assert_matches!(first, Published::Changed(_));
     assert_eq!(set(), Published::Unchanged(first.generation()));
 }
 

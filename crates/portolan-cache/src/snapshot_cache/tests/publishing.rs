@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::cell::Cell;
 
 use std::time::Duration;
@@ -61,7 +62,7 @@ fn equal_content_does_not_create_a_publication() {
     let _ = stream.view.load();
     let again = writer.set(&key("a"), snapshot("1"));
     drain(&reader);
-    assert!(matches!(first, Published::Changed(_)));
+    assert_matches!(first, Published::Changed(_));
     assert_eq!(again, Published::Unchanged(first.generation()));
     assert_eq!(stream.wakes(), 1);
 }
@@ -176,13 +177,13 @@ fn an_update_preserves_the_other_resources() {
         Ok::<_, ResourceError>(())
     };
     let published = writer.update(&key("a"), upsert).unwrap();
-    assert!(matches!(published, Some(Published::Changed(_))));
+    assert_matches!(published, Some(Published::Changed(_)));
     assert_eq!(
         names(&writer.get(&key("a")).unwrap()),
         ["c".into(), "d".into()]
     );
     let again = writer.update(&key("a"), upsert).unwrap();
-    assert!(matches!(again, Some(Published::Unchanged(_))));
+    assert_matches!(again, Some(Published::Unchanged(_)));
 }
 
 #[test]
@@ -222,7 +223,7 @@ fn an_update_that_changes_nothing_repeats_a_concurrent_one_with_older_data() {
         Ok::<_, ResourceError>(())
     });
     assert_eq!(body(&writer.get(&key("a")).unwrap()), "1");
-    assert!(matches!(overtaken, Ok(Some(Published::Unchanged(_)))));
+    assert_matches!(overtaken, Ok(Some(Published::Unchanged(_))));
 }
 
 #[test]
@@ -246,7 +247,7 @@ fn a_failed_update_publishes_nothing() {
             .upsert(Resource::builder(CLUSTER, "", &b""[..]))
             .map(drop)
     });
-    assert!(matches!(failed, Err(ResourceError::Unnamed { .. })));
+    assert_matches!(failed, Err(ResourceError::Unnamed { .. }));
     assert_eq!(body(&writer.get(&key("a")).unwrap()), "1");
 }
 

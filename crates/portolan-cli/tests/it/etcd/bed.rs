@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use crate::operate::TOKEN;
 
 /// The machine can be busy.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_mins(2);
 /// The text of a host that passes the checks of `serve`, and that Envoy NACKs.
 pub(super) const INVALID: &str = "invalid";
 

@@ -1,5 +1,7 @@
 //! Small resources in the text format. The listener `in` uses the routes `r`, which lead to the cluster `web`.
 
+use std::assert_matches;
+
 use portolan_consistency::schema::RegexLimit;
 use portolan_consistency::{Checks, FindingKind};
 use portolan_core::Resource;
@@ -37,10 +39,8 @@ pub(super) fn advisories<const N: usize>(checks: &Checks, resources: [Resource; 
 #[track_caller]
 pub(super) fn assert_found<const N: usize>(resources: [Resource; N], text: &str) {
     let found = advisories(&all_checks(), resources);
-    assert!(
-        matches!(&found[..], [one] if one.contains(text)),
-        "{found:#?}"
-    );
+    assert_matches!(&found[..], [one] if one.contains(text),
+        "{found:#?}");
 }
 
 #[track_caller]

@@ -55,6 +55,6 @@ impl Encoder<'_> {
 impl fmt::Display for ErrorPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let path: String = self.0.iter().rev().map(String::as_str).collect();
-        f.write_str(path.strip_prefix('.').unwrap_or(&path))
+        f.write_str(path.trim_prefix('.'))
     }
 }

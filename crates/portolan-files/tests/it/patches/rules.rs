@@ -169,7 +169,7 @@ fn a_list_or_an_object_in_a_struct_is_not_replaced() {
 fn an_any_without_another_type_merges_into_the_packed_message() {
     let proxy = || build::tcp_proxy("db", "db");
     let expected = TcpProxy {
-        idle_timeout: Some(build::duration(Duration::from_secs(60))),
+        idle_timeout: Some(build::duration(Duration::from_mins(1))),
         ..config_of(proxy()).unpack().unwrap()
     };
     let same_type = format!("'@type': {EXTENSIONS}.filters.network.tcp_proxy.v3.TcpProxy,");

@@ -32,7 +32,7 @@ use super::stream::Kept;
 use crate::configuration::ConfigId;
 
 /// Nodes have had the time to get an older rollback, and may have newer endpoints than the disk.
-const RECENT_ROLLBACK: Duration = Duration::from_secs(60);
+const RECENT_ROLLBACK: Duration = Duration::from_mins(1);
 
 pub(crate) enum SnapshotChoice {
     Whole(Variant),

@@ -15,7 +15,7 @@ use crate::quarantine::Suspect;
 use crate::status::hold::{Hold, HoldCause};
 
 /// During a rollout, a replica may lack the model for this time without a hold. A ConfigMap can arrive 90 s late.
-const USUAL_LAG: Duration = Duration::from_secs(120);
+const USUAL_LAG: Duration = Duration::from_mins(2);
 
 /// The holds of one group.
 struct Holds<'a> {

@@ -17,7 +17,7 @@ use crate::group::stream::Stream;
 use crate::rollout::Outcome;
 
 /// A polling client counts as a node for this time after each request.
-const POLL_MEMORY: Duration = Duration::from_secs(120);
+const POLL_MEMORY: Duration = Duration::from_mins(2);
 /// Limits for the remembered requests of a group: their number, and the size of the names of each one in bytes.
 const MAX_POLLS: usize = 10_000;
 const MAX_POLL_SIZE: usize = 4096;

@@ -98,7 +98,7 @@ impl EnvoyClient {
             listeners: Listeners::default(),
             providers: Providers::default(),
             fetch_timeout: Duration::from_secs(15),
-            drain_time: Duration::from_secs(600),
+            drain_time: Duration::from_mins(10),
             clusters_due: Some(Duration::ZERO),
             fetch_timeouts: 0,
             names_errors: false,

@@ -226,7 +226,7 @@ fn calls_fail_if_the_server_removes_their_cluster() {
     let (source, mut pair) = started();
     assert_eq!(pair.client.lost_clusters(), []);
     source.remove(&CLUSTER, ["a"]);
-    pair.advance(std::time::Duration::from_secs(120));
+    pair.advance(std::time::Duration::from_mins(2));
     assert_eq!(
         pair.client.lost_clusters(),
         ["a".into()],

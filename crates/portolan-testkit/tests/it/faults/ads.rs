@@ -230,7 +230,7 @@ fn b27_a_listener_uses_a_route_configuration_that_was_sent_before_it() {
         pair.drive();
         assert_eq!(pair.client.listeners()["l"], "rds=r rev=2", "{kind:?}");
         assert_eq!(pair.client.routes()["r"], "to=a rev=2", "{kind:?}");
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert_eq!(pair.client.fetch_timeouts(), 0, "{kind:?}");
     }
 }
@@ -280,7 +280,7 @@ fn b31_c129_c161_c282_requests_before_the_first_publication_get_no_response() {
         pair.client.subscribe(&CLUSTER, []);
         pair.client.subscribe(&LISTENER, []);
         pair.client.subscribe(&ROUTE, ["r"]);
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert!(pair.client.received().is_empty());
         let route = fixture::route("r", ["c"]);
         bed.set(snapshot([fixture::static_cluster("c"), route]));
@@ -304,7 +304,7 @@ fn b32_c128_c160_a_type_without_resources_is_answered_once() {
             pair.drive();
             pair.client.ack(&url);
             bed.put([fixture::endpoints("e", "1")]);
-            pair.advance(Duration::from_secs(60));
+            pair.advance(Duration::from_mins(1));
             let responses = pair.client.received();
             assert_eq!(responses.len(), 1, "{url}");
             assert!(responses[0].resources.is_empty() && responses[0].removed.is_empty());

@@ -40,7 +40,7 @@ fn b87_a_client_that_does_not_ack_has_one_response_in_flight() {
         assert_eq!(pair.client.received().len(), 3);
         assert_eq!(pair.client.resources(&CLUSTER)["a"].body(), "rev=1999");
         pair.client.ack(&CLUSTER);
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert_eq!(pair.client.received().len(), 3, "no other response follows");
     }
 }

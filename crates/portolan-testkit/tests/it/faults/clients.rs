@@ -57,7 +57,7 @@ fn b92_an_empty_first_request_is_no_wildcard_if_that_is_switched_off() {
         let config = Setup::default_config().with_legacy_wildcard(false);
         let mut pair = bed.pair_set_up(client, Setup::default().with_config(config));
         pair.client.subscribe(&CLUSTER, []);
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert!(pair.client.received().is_empty());
         pair.client.subscribe(&CLUSTER, ["*"]);
         pair.drive();
@@ -96,7 +96,7 @@ fn b95_repeated_requests_for_a_removed_resource_start_no_loop() {
     let before = pair.client.received().len();
     for count in 1..=2 {
         pair.client.subscribe(&ROUTE, ["r"]);
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         let responses = &pair.client.received()[before..];
         assert_eq!(responses.len(), count);
         assert_eq!(responses[count - 1].removed, ["r".into()]);

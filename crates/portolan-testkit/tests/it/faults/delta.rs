@@ -66,7 +66,7 @@ fn b36_missing_names_are_reported_once_unless_that_would_fail_requests() {
     pair.client.subscribe(&CLUSTER, ["x"]);
     // Envoy fails requests once a secret is reported missing, so the server does not report it.
     pair.client.subscribe(&SECRET, ["s"]);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     pair.expect([
         "> CDS +[x]",
         "< CDS n1 [] -[x]",
@@ -207,7 +207,7 @@ fn b46_the_resources_of_a_nacked_response_are_re_sent() {
             true => pair.expect(["> ACK EDS n1"]),
             false => pair.expect(["> NACK EDS n1", "< EDS n2 [a]", "< EDS n3 [b]"]),
         }
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         bed.put([fixture::endpoints("b", "2")]);
         pair.drive();
         match accepted {

@@ -132,10 +132,10 @@ fn b31_b32_a_linear_cache_answers_for_an_empty_type_once_it_is_published() {
             let mut pair = Pair::new(client, &reader);
             pair.client.subscribe(&url, []);
             let _ = writer.remove("a");
-            pair.advance(Duration::from_secs(60));
+            pair.advance(Duration::from_mins(1));
             assert_eq!(received(&pair), 0);
             let _ = writer.replace_all([]).expect("an empty set is valid");
-            pair.advance(Duration::from_secs(60));
+            pair.advance(Duration::from_mins(1));
             assert_eq!(received(&pair), 1, "{url}");
             assert!(pair.client.received()[0].resources.is_empty());
         }
@@ -185,7 +185,7 @@ fn b69_a_batch_is_one_response_per_stream() {
             });
             let _ = edited.expect("fixtures have names and types");
             assert_eq!(received(&pair), before);
-            pair.advance(Duration::from_secs(60));
+            pair.advance(Duration::from_mins(1));
             assert_eq!(received(&pair), before + 1);
             let received = pair.client.resource_names(&ENDPOINT);
             let new = received

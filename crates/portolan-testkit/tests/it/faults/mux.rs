@@ -94,10 +94,10 @@ fn b31_b32_b33_a_union_answers_for_an_empty_type_once_all_its_caches_are_publish
             let mut pair = Pair::new(client, &mux);
             pair.client.subscribe(&url, []);
             for (part, expected) in parts.iter().zip([0, 1]) {
-                pair.advance(Duration::from_secs(60));
+                pair.advance(Duration::from_mins(1));
                 assert_eq!(received(&pair), 0, "a cache is not published yet");
                 let _ = part.replace_all([]).expect("an empty set is valid");
-                pair.advance(Duration::from_secs(60));
+                pair.advance(Duration::from_mins(1));
                 assert_eq!(received(&pair), expected, "{url}");
             }
             assert!(pair.client.received()[0].resources.is_empty());
@@ -123,7 +123,7 @@ fn b69_a_batch_in_a_part_is_one_response_per_stream() {
             Ok::<_, ResourceError>(())
         });
         let _ = edited.expect("fixtures have names and types");
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert_eq!(received(&pair), before + 1);
         let waiting = pair.client.resource_names(&CLUSTER);
         assert_eq!(waiting, ["b", "c", "d", "e"].map(Into::into));
@@ -161,7 +161,7 @@ fn b92_an_empty_first_request_to_a_union_is_no_wildcard_if_that_is_switched_off(
         let config = Setup::default_config().with_legacy_wildcard(false);
         let mut pair = Pair::open(client, &mux, Setup::default().with_config(config));
         pair.client.subscribe(&CLUSTER, []);
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert_eq!(received(&pair), 0);
         pair.client.subscribe(&CLUSTER, ["*"]);
         pair.drive();

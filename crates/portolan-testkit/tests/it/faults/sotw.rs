@@ -1,5 +1,6 @@
 //! Faults in SotW.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
@@ -49,7 +50,7 @@ fn b03_a_request_with_an_error_is_a_nack_whatever_its_version() {
     pair.client.subscribe(&ENDPOINT, ["a"]);
     pair.drive();
     pair.client.subscribe(&ENDPOINT, ["a", "b"]);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     pair.expect([
         "> EDS [a] v= n=",
         "< EDS v1 n1 [a]",
@@ -243,7 +244,7 @@ fn b13_unsubscribing_from_the_last_name_is_no_wildcard() {
     });
     assert!(is_unsubscribed, "{events:?}");
     bed.put([fixture::secret("s1").revision(2), fixture::secret("s2")]);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     assert_eq!(pair.client.received().len(), 1);
     pair.skip();
     pair.client.subscribe(&SECRET, ["s2"]);
@@ -390,7 +391,7 @@ fn b20_c374_names_are_unique_in_snapshots_and_responses() {
     insert(fixture::static_cluster("c")).expect("it is the first");
     let error = insert(fixture::static_cluster("c").revision(2));
     let error = error.expect_err("it is the second");
-    assert!(matches!(error, ResourceError::Duplicate { .. }));
+    assert_matches!(error, ResourceError::Duplicate { .. });
     assert!(error.to_string().contains("\"c\""), "{error}");
     for client in both() {
         let bed = Bed::with([fixture::static_cluster("c")]);

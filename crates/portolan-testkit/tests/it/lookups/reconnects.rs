@@ -13,7 +13,7 @@ fn miss_deadline(plane: &mut Plane, pair: &mut Pair<PlainClient>) {
     plane.take_steps(|_| None);
     plane.now += Duration::from_secs(4);
     plane.take_steps(|_| None);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
 }
 
 /// Answers the retry of one name.
@@ -27,7 +27,7 @@ fn retry(plane: &mut Plane, pair: &mut Pair<PlainClient>, name: &str, found: Opt
                 .answer(*ticket, resolution(found.cloned()), plane.now);
         }
     }
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
 }
 
 fn is_removed(pair: &Pair<PlainClient>, name: &str) -> bool {
@@ -103,7 +103,7 @@ fn a_client_keeps_an_unavailable_listener_that_it_got_from_another_replica() {
     pair.drive();
 
     pair.connect_remembering(&plane.reader, memory);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     assert!(
         pair.client.listeners().contains_key("reports"),
         "{}",

@@ -160,7 +160,7 @@ fn c197_re_sending_ends_if_the_client_nacks_every_resource() {
                 (names.len()..=each * names.len()).contains(&responses),
                 "{url} {variant:?}: {responses}"
             );
-            pair.advance(Duration::from_secs(3600));
+            pair.advance(Duration::from_hours(1));
             assert_eq!(pair.client.received().len(), responses, "{url} {variant:?}");
         }
     }

@@ -1,5 +1,6 @@
 //! While a cluster warms, Envoy's legacy SotW mux joins its answers into one request, which keeps the last error.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ROUTE};
@@ -20,7 +21,7 @@ impl Warming {
         source.publish(labelled("start", [cache()]));
         let envoy = EnvoyClient::new(EnvoyMux::Legacy)
             .with_named_errors(true)
-            .with_fetch_timeout(Duration::from_secs(60));
+            .with_fetch_timeout(Duration::from_mins(1));
         let mut pair = Pair::new(envoy, &source);
         pair.drive();
         pair.take_events();
@@ -37,7 +38,7 @@ impl Warming {
     /// Lets the warming end, and asserts the answers to clusters and the settlement.
     #[track_caller]
     fn expect(mut self, expected: &[&str]) {
-        self.pair.advance(Duration::from_secs(60));
+        self.pair.advance(Duration::from_mins(1));
         let mut answers = Vec::new();
         for event in self.pair.take_events() {
             answers.push(match event {
@@ -135,16 +136,12 @@ fn an_error_that_names_no_resource_is_late_only_from_envoy() {
             .iter()
             .any(|event| matches!(event, Event::Acked { .. }));
         assert_eq!(has_ack, is_late, "{events:?}");
-        assert!(
-            matches!(
-                events.last(),
+        assert_matches!(events.last(),
                 Some(Event::Settled {
                     rejecting: true,
                     ..
-                })
-            ),
-            "{events:?}"
-        );
+                }),
+            "{events:?}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! The nonces of requests, and requests whose nonce is unknown.
 
+use std::assert_matches;
+
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER};
 use portolan_engine::{Event, Limits};
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource, fixture};
@@ -72,7 +74,7 @@ fn an_unknown_nonce_is_reported_before_the_first_response_too() {
         pair.client.answer(&ENDPOINT, "zzz", None);
         pair.drive();
         let events = pair.take_events();
-        assert!(matches!(&events[..], [Event::StaleNonce { nonce, .. }] if nonce == "zzz"));
+        assert_matches!(&events[..], [Event::StaleNonce { nonce, .. }] if nonce == "zzz");
     }
 }
 
@@ -88,7 +90,7 @@ fn the_event_for_a_long_unknown_nonce_is_truncated() {
     pair.client.send(request);
     pair.drive();
     let events = pair.take_events();
-    assert!(matches!(&events[..], [Event::StaleNonce { nonce, .. }] if nonce.len() == 64));
+    assert_matches!(&events[..], [Event::StaleNonce { nonce, .. }] if nonce.len() == 64);
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn a_looked_up_listener_survives_a_restart_and_follows_its_source() {
     pair.drive();
     assert_eq!(received(&pair), [""; 0]);
     lookups.resolve([listener("1")]);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     assert_eq!(received(&pair), ["-deleted"]);
     lookups.writer.resolve_again();
     lookups.resolve([listener("2")]);
@@ -217,7 +217,7 @@ fn the_claims_of_envoy_are_not_reported() {
     let setup = Setup::default().with_node(envoy);
     let mut pair = Pair::open(PlainClient::delta(), &lookups.reader, setup);
     pair.client.resume(&LISTENER, [], [("deleted", "1")]);
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     assert_eq!(received(&pair), ["-deleted"]);
     assert_eq!(lost(&mut pair), [""; 0]);
 }
@@ -244,11 +244,11 @@ fn the_switch_does_not_change_the_responses_to_envoy() {
         pair.disconnect();
         publish(&source, "b");
         pair.connect();
-        pair.advance(Duration::from_secs(3600));
+        pair.advance(Duration::from_hours(1));
         pair.connect();
         pair.drive();
         publish(&source, "c");
-        pair.advance(Duration::from_secs(3600));
+        pair.advance(Duration::from_hours(1));
         pair.transcript().lines().to_vec()
     };
     let with_switch = transcript(switched_on());

@@ -1,5 +1,6 @@
 //! A reconnecting client is sent only what changed, and never waits for resources that exist.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, VIRTUAL_HOST};
@@ -271,14 +272,12 @@ fn too_many_initial_versions_end_the_stream() {
     pair.client
         .resume(&CLUSTER, [], [("a", "1"), ("b", "1"), ("c", "1")]);
     pair.drive();
-    assert!(matches!(
-        pair.error(),
+    assert_matches!(pair.error(),
         Some(ProtocolError::TooManyNames {
             field: "initial_resource_versions",
             max: 2,
             ..
-        })
-    ));
+        }));
 }
 
 #[test]
@@ -525,7 +524,7 @@ fn c180_a_resumed_delta_wildcard_gets_one_empty_response_which_is_delayed_for_en
         pair.client.resume(&CLUSTER, [], [("a", "1")]);
         pair.drive();
         assert_eq!(pair.client.received().len(), at_once, "{agent}");
-        pair.advance(Duration::from_secs(60));
+        pair.advance(Duration::from_mins(1));
         assert_eq!(pair.client.received().len(), 1, "{agent}");
         for response in pair.client.received() {
             assert!(response.resources.is_empty() && response.removed.is_empty());
@@ -554,8 +553,6 @@ fn a_resumed_delta_client_is_settled_without_an_ack_of_the_empty_response() {
     pair.client.resume(&CLUSTER, [], [("a", "1")]);
     pair.drive();
     let events = pair.take_events();
-    assert!(
-        matches!(events.last(), Some(Event::Settled { .. })),
-        "{events:?}"
-    );
+    assert_matches!(events.last(), Some(Event::Settled { .. }),
+        "{events:?}");
 }

@@ -204,7 +204,7 @@ fn c271_a_listener_that_moves_to_another_route_configuration_gets_it() {
         "> ACK LDS n6",
         "> ACK RDS n7",
     ]);
-    pair.advance(Duration::from_secs(600));
+    pair.advance(Duration::from_mins(10));
     pair.expect(["-- 600s", "> RDS [r2] v=v1 n=n7"]);
 }
 

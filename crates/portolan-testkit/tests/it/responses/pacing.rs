@@ -1,5 +1,6 @@
 //! A response with changes waits until the previous one of its type was read, and for nothing else.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
@@ -93,14 +94,10 @@ fn a_paced_change_waits_five_seconds_at_most() {
     pair.advance(Duration::from_millis(1));
     pair.expect(["-- 5s", "< CDS v3 n4 [a@3]"]);
     let events = pair.take_events();
-    assert!(
-        matches!(
-            &events[..],
+    assert_matches!(&events[..],
             [Event::Paced { type_url: paced }, Event::UnreadTooLong { type_url, .. }]
-                if *paced == CLUSTER && *type_url == CLUSTER
-        ),
-        "{events:?}"
-    );
+                if *paced == CLUSTER && *type_url == CLUSTER,
+        "{events:?}");
 }
 
 #[test]
@@ -188,7 +185,7 @@ fn a_request_for_a_secret_shows_that_the_cluster_which_uses_it_was_read() {
 #[test]
 fn there_is_no_timer_unless_a_change_is_paced() {
     let (_, mut pair) = one_change_unread();
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     pair.expect_quiet();
     assert_eq!(pair.session().unwrap().poll_timeout(), None);
     assert!(

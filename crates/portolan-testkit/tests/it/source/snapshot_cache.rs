@@ -1,5 +1,6 @@
 //! Sessions with a snapshot cache as their source.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 
 use portolan_cache::{SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter};
@@ -82,10 +83,8 @@ fn publishing_an_unchanged_snapshot_sends_nothing() {
     pair.client.subscribe(&CLUSTER, []);
     pair.drive();
     pair.skip();
-    assert!(matches!(
-        writer.set(&"a".to_owned(), published()),
-        Published::Unchanged(_)
-    ));
+    assert_matches!(writer.set(&"a".to_owned(), published()),
+        Published::Unchanged(_));
     pair.drive();
     pair.expect_quiet();
 }

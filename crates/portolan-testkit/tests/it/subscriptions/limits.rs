@@ -1,5 +1,6 @@
 //! Limits on the state of a stream, and invalid requests. Both end only the stream of the client at fault.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,14 +47,10 @@ fn names_are_counted_over_all_types() {
         assert_eq!(pair.session().unwrap().subscribed_names(), 4);
         pair.client.subscribe(&CLUSTER, ["e"]);
         pair.drive();
-        assert!(
-            matches!(
-                pair.error(),
-                Some(ProtocolError::TooManyNames { max: 4, .. })
-            ),
+        assert_matches!(pair.error(),
+                Some(ProtocolError::TooManyNames { max: 4, .. }),
             "{:?}",
-            pair.error()
-        );
+            pair.error());
     }
 }
 
@@ -155,10 +152,8 @@ fn unsubscribed_names_count_until_they_are_answered() {
         pair.client.unsubscribe(&CLUSTER, [name.as_str()]);
     }
     pair.drive();
-    assert!(matches!(
-        pair.error(),
-        Some(ProtocolError::TooManyNames { .. })
-    ));
+    assert_matches!(pair.error(),
+        Some(ProtocolError::TooManyNames { .. }));
 }
 
 #[test]
@@ -259,10 +254,8 @@ fn c037_c038_a_request_on_a_single_type_stream_needs_no_type_and_may_have_no_oth
     assert_eq!(pair.client.resources(&CLUSTER).len(), 1);
     pair.client.subscribe(&LISTENER, []);
     pair.drive();
-    assert!(matches!(
-        pair.error(),
-        Some(ProtocolError::WrongType { expected, .. }) if *expected == CLUSTER
-    ));
+    assert_matches!(pair.error(),
+        Some(ProtocolError::WrongType { expected, .. }) if *expected == CLUSTER);
 }
 
 #[test]
@@ -288,10 +281,8 @@ fn names_that_are_not_utf8_end_the_stream() {
     request.names = bad();
     sotw.client.send(request);
     sotw.drive();
-    assert!(matches!(
-        sotw.error(),
-        Some(ProtocolError::InvalidText { .. })
-    ));
+    assert_matches!(sotw.error(),
+        Some(ProtocolError::InvalidText { .. }));
 
     for field in 0..4 {
         let mut pair = limited(PlainClient::delta(), Limits::default());
@@ -304,10 +295,8 @@ fn names_that_are_not_utf8_end_the_stream() {
         }
         pair.client.send(request);
         pair.drive();
-        assert!(
-            matches!(pair.error(), Some(ProtocolError::InvalidText { .. })),
-            "{field}"
-        );
+        assert_matches!(pair.error(), Some(ProtocolError::InvalidText { .. }),
+            "{field}");
     }
 }
 
@@ -318,7 +307,7 @@ fn a_failed_stream_sends_nothing_more() {
     pair.client.subscribe(&TypeUrl::from(""), []);
     pair.client.subscribe(&ENDPOINT, ["e"]);
     pair.drive();
-    pair.advance(Duration::from_secs(60));
+    pair.advance(Duration::from_mins(1));
     assert_eq!(pair.client.received().len(), 1);
 }
 

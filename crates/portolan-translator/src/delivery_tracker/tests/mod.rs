@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const FOREVER: Duration = Duration::from_secs(3600);
+const FOREVER: Duration = Duration::from_hours(1);
 
 type Tracker = DeliveryTracker<&'static str>;
 type Outcomes = BTreeMap<Arc<str>, NodeOutcome>;

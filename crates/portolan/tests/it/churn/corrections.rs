@@ -34,7 +34,7 @@ fn verdict<T: PartialEq + Send + Sync + 'static>(
 ) -> JoinHandle<PartState> {
     let publisher = plane.publisher().clone();
     tokio::spawn(async move {
-        let status = publisher.wait_for_part(part, "shop", Duration::from_secs(60));
+        let status = publisher.wait_for_part(part, "shop", Duration::from_mins(1));
         status.await.unwrap().state()
     })
 }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use portolan::core::well_known::SECRET;
@@ -12,7 +13,7 @@ use super::gateway::{
     CERTIFICATE, FAILING, HOST, HOSTS, Plane, ack_all, delete, envoy, next_of, put, start,
 };
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_mins(1);
 
 /// Starts a wait for a host. It yields the state, and whether the deadline has ended the wait.
 fn verdict(plane: &Plane, name: &'static str) -> JoinHandle<(PartState, bool)> {
@@ -128,5 +129,5 @@ async fn the_end_of_the_loop_is_an_error_and_not_unused() {
         runtime_of_loop.shutdown_background();
     };
     let (status, ()) = tokio::join!(publisher.wait_for_part(HOST, "shop", DEADLINE), shutdown);
-    assert!(matches!(status, Err(WaitError::Closed(_))), "{status:?}");
+    assert_matches!(status, Err(WaitError::Closed(_)));
 }

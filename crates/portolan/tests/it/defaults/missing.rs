@@ -374,7 +374,7 @@ fn a_restart_with_a_store_does_not_deny_an_earlier_gap() {
         let directory = tempfile::tempdir().unwrap();
         for _start in 0..2 {
             let store = DiskStore::open(directory.path().join("state.db")).unwrap();
-            let store = store.with_write_wait(Duration::from_secs(60));
+            let store = store.with_write_wait(Duration::from_mins(1));
             // Dropping the runtime finishes all writes.
             tokio::runtime::Runtime::new().unwrap().block_on(async {
                 let steering = Steering::builder().with_disk(store);

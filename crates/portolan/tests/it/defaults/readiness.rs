@@ -16,7 +16,7 @@ fn invalid() -> Model {
 #[tokio::test(start_paused = true)]
 async fn the_first_model_makes_a_control_plane_ready() {
     let plane = builder().start();
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     assert!(!plane.xds().is_ready());
     plane.publish(proxy("web")).await.unwrap();
     assert!(plane.xds().is_ready());

@@ -145,7 +145,7 @@ async fn a_deletion_is_withheld_for_ten_minutes_after_the_last_node_has_disconne
     sleep(QUIET).await;
     delete(&plane, "a");
     assert_eq!(last_of(&mut hosts, "a").await, Some((None, Withheld)));
-    sleep(Duration::from_secs(600)).await;
+    sleep(Duration::from_mins(10)).await;
     assert_eq!(last_of(&mut hosts, "a").await, Some((None, Unused)));
 }
 

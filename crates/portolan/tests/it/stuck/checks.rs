@@ -1,5 +1,6 @@
 //! The default checks, and the validation of a model.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -110,7 +111,7 @@ async fn a_validation_finds_the_errors_that_a_first_publish_without_nodes_misses
         .await
         .unwrap();
     let report = reports.get(&edge()).unwrap();
-    assert!(matches!(report.outcome, Outcome::Valid));
+    assert_matches!(report.outcome, Outcome::Valid);
     assert_eq!(report.diff[0].added().total(), 3);
     assert!(plane.snapshots().get(&edge()).is_none());
 }
@@ -151,8 +152,6 @@ async fn a_validation_ends_at_the_deadline_and_blocks_one_thread() {
         panic!("{result:?}");
     };
     let outcomes: Vec<_> = reports.iter().map(|(_, report)| &report.outcome).collect();
-    assert!(matches!(
-        outcomes[..],
-        [Outcome::TimedOut { .. }, Outcome::NotTried]
-    ));
+    assert_matches!(outcomes[..],
+        [Outcome::TimedOut { .. }, Outcome::NotTried]);
 }

@@ -1,5 +1,7 @@
 //! An operator confirms a deletion that the guard denied.
 
+use std::assert_matches;
+
 use portolan::consistency::Checks;
 use portolan::core::well_known::SECRET;
 use portolan::prelude::*;
@@ -32,10 +34,7 @@ async fn a_confirmation_publishes_the_model_of_a_source_for_one_group_and_only_o
     );
 
     let again = publisher.confirm_deletion(&edge()).await;
-    assert!(
-        matches!(again, Err(ConfirmError::NothingDenied(_))),
-        "{again:?}"
-    );
+    assert_matches!(again, Err(ConfirmError::NothingDenied(_)));
     plane.publish(Model::services(30, 1000)).await.unwrap();
     denied(&plane, Model::services(12, 1000)).await;
 }
@@ -54,10 +53,7 @@ async fn the_id_on_the_page_outlasts_changes_of_endpoints_but_not_of_the_deletio
 
     denied(&plane, Model::services(4, 1000)).await;
     let other = publisher.confirm_deletion_with_id(&edge(), id).await;
-    assert!(
-        matches!(other, Err(ConfirmError::OtherDeletion(_))),
-        "{other:?}"
-    );
+    assert_matches!(other, Err(ConfirmError::OtherDeletion(_)));
 
     denied(&plane, Model::services(5, 2000)).await;
     publisher
@@ -77,7 +73,7 @@ async fn a_confirmation_does_not_cover_a_model_that_is_not_translated_yet() {
         .confirm_deletion(&edge())
         .await
         .unwrap_err();
-    assert!(matches!(error, ConfirmError::OtherDeletion(_)), "{error}");
+    assert_matches!(error, ConfirmError::OtherDeletion(_), "{error}");
     assert!(error.to_string().contains("11 of 12"), "{error}");
     denied(&plane, Model::services(5, 1000)).await;
     assert_eq!(clusters(&plane), 12);
@@ -94,7 +90,7 @@ async fn a_confirmation_without_an_effect_returns_the_reason() {
         .publisher()
         .confirm_deletion(&"other".to_owned())
         .await;
-    assert!(matches!(unknown, Err(ConfirmError::UnknownGroup)));
+    assert_matches!(unknown, Err(ConfirmError::UnknownGroup));
 
     denied(&plane, Model::services(5, 1000).with_missing_routes()).await;
     let error = plane
@@ -102,7 +98,7 @@ async fn a_confirmation_without_an_effect_returns_the_reason() {
         .confirm_deletion(&edge())
         .await
         .unwrap_err();
-    assert!(matches!(error, ConfirmError::NotPublished(_)));
+    assert_matches!(error, ConfirmError::NotPublished(_));
     assert!(error.to_string().contains("no-such-routes"), "{error}");
     assert!(
         denied(&plane, Model::services(5, 1000))

@@ -1,5 +1,7 @@
 //! A finding holds one virtual host or filter chain, and appears in the status of its part.
 
+use std::assert_matches;
+
 use portolan::prelude::*;
 use portolan::translator::PublishError;
 
@@ -245,7 +247,7 @@ async fn a_failed_edit_changes_nothing() {
         Ok(())
     });
     let error = failed.await.unwrap_err();
-    assert!(matches!(error, PublishError::EditFailed(_)));
+    assert_matches!(error, PublishError::EditFailed(_));
     assert_eq!(error.to_string(), "invalid digit found in string");
     let edit = |model: &mut _| -> Result<(), BoxError> {
         add_tenant(model, "c", None);

@@ -90,7 +90,7 @@ async fn a_route_is_acked_while_another_cluster_is_warming_and_a_delayed_route_i
         [gateway.status(RULE, "a/x"), gateway.status(RULE, "a/all")],
         [PENDING, ACKED]
     );
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_mins(1)).await;
     edit(&gateway, |model| set_rule(model, "b/x", "/x", "b", 1)).await;
     assert_eq!(gateway.status(BACKEND, "slow"), PENDING);
     assert_eq!(

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::bed::{Bed, FAILS, SERVICE, SLICES, model};
 
-const INTERVAL: Duration = Duration::from_secs(3600);
+const INTERVAL: Duration = Duration::from_hours(1);
 const QUERY: Duration = Duration::from_secs(1);
 
 struct Database {

@@ -1,5 +1,6 @@
 //! Which functions run, and for which groups.
 
+use std::assert_matches;
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
@@ -180,7 +181,7 @@ async fn an_edit_during_the_first_run_of_a_function_is_not_lost_and_other_groups
     set_port(1).unwrap();
     reads.recv().await.unwrap();
     set_port(2).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while !has_new_port("fast") {
         assert!(Instant::now() < deadline);
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -223,7 +224,7 @@ async fn parts_that_need_each_others_values_fail_until_the_cycle_ends() {
     let reports = plane.edit(|model| model.remove(NEXT, "a")).await.unwrap();
     for (group, depth) in groups.iter().zip(["0", "1"]) {
         let report = reports.get(group).unwrap();
-        assert!(matches!(report.outcome, Outcome::Published { .. }));
+        assert_matches!(report.outcome, Outcome::Published { .. });
         assert_eq!(report.diff[0].added().first()[0].as_str(), depth);
     }
 }

@@ -23,7 +23,7 @@ const STREAMS: usize = 5_000;
 const PER_CONNECTION: usize = 50;
 const GROUPS: usize = 100;
 const PUBLICATIONS_PER_MINUTE: u32 = 6;
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// The memory in the last quarter of the run may exceed that in the second quarter by this percentage. In the first
 /// quarter, the allocator's pools grow.

@@ -135,7 +135,7 @@ impl Gateway {
         }
         self.process = Some(self.command.spawn()?);
         let answers = || self.admin("groups");
-        eventually("the control plane", Duration::from_secs(120), answers).await?;
+        eventually("the control plane", Duration::from_mins(2), answers).await?;
         Ok(())
     }
 

@@ -136,7 +136,7 @@ impl World {
         Ok(
             portolan_tests::eventually(
                 "a planted fault",
-                std::time::Duration::from_secs(60),
+                std::time::Duration::from_mins(1),
                 found,
             )
             .await?,

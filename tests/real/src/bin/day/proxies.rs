@@ -53,7 +53,7 @@ impl Proxy {
                 envoy.listener("https").await?,
             ))
         };
-        let ready = eventually("the listeners", Duration::from_secs(120), listeners).await;
+        let ready = eventually("the listeners", Duration::from_mins(2), listeners).await;
         let (http, https) =
             ready.map_err(|error| format!("node {node}: {error}\n{}", envoy.log()))?;
         Ok(Self { envoy, http, https })

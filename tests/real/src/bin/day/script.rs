@@ -185,7 +185,7 @@ impl World {
             self.reserve(&mut random.clone(), tls)
                 .ok_or("each one has changes on their way")
         };
-        Ok(eventually("a free tenant", Duration::from_secs(60), reserve).await?)
+        Ok(eventually("a free tenant", Duration::from_mins(1), reserve).await?)
     }
 
     /// One tenant makes a mistake, the others go on, a process may restart, and the tenant repairs its mistake.
@@ -264,7 +264,7 @@ impl World {
             };
             eventually(
                 "the removal of the cluster",
-                Duration::from_secs(180),
+                Duration::from_mins(3),
                 has_ended,
             )
             .await?;
@@ -290,7 +290,7 @@ impl World {
         let mut gateway = self.gateway.write().await;
         self.event("the control plane restarts");
         // No time limit runs without a control plane.
-        self.ledger().resumed = Instant::now() + Duration::from_secs(3600);
+        self.ledger().resumed = Instant::now() + Duration::from_hours(1);
         gateway.restart().await?;
         self.ledger().resumed = Instant::now();
         self.event("the control plane is ready");

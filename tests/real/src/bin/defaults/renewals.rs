@@ -29,7 +29,7 @@ const PROXY_MANIFEST: &str = include_str!("../../../../../deploy/kubernetes/envo
 const SERVER_NAME: &str = "localhost";
 const PROXY_NAME: &str = "spiffe://example.org/edge/proxy";
 const SHORT_LIFE: Duration = Duration::from_secs(6);
-const LONG_LIFE: Duration = Duration::from_secs(3600);
+const LONG_LIFE: Duration = Duration::from_hours(1);
 
 pub(crate) fn add(runner: &mut Runner, args: &'static Args) {
     let case = "renewal: a proxy of the manifests follows its certificate";

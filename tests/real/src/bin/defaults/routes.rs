@@ -109,7 +109,7 @@ fn in_zone(name: &str, zone: LocalityLbEndpoints) -> Cluster {
 
 fn routes() -> Vec<Route> {
     let respond = |body: &str| build::direct_response("/", 200, body);
-    let once = build::local_rate_limit(1, Duration::from_secs(3600));
+    let once = build::local_rate_limit(1, Duration::from_hours(1));
     let buyers = build::ext_authz_context([("role", "buyer")]);
     let mut routes = vec![
         respond("exact")

@@ -154,7 +154,7 @@ async fn run_batch(
             "no workers",
         )
     };
-    eventually("Envoy's listeners", Duration::from_secs(120), has_started).await?;
+    eventually("Envoy's listeners", Duration::from_mins(2), has_started).await?;
     let judge = move || {
         for (at, (seed, listeners, requests)) in cases.into_iter().enumerate() {
             let twin = |side: u8| {

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{
 use crate::requests::Sent;
 
 /// Only reached if Envoy hangs.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 trait Duplex: Read + Write {}
 impl<T: Read + Write> Duplex for T {}

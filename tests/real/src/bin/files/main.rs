@@ -21,7 +21,7 @@ use portolan_files::to_yaml;
 use portolan_tests::{Envoy, Runner, Selection, TestError};
 
 /// Only reached if a case fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Compares the reader of files with a real Envoy, and lets one follow written files.
 #[derive(Debug, Parser)]

@@ -22,7 +22,7 @@ use portolan_tests::Authority;
 use portolan_tests::{Runner, Selection, TestError};
 
 /// Only reached if a step fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Checks a service mesh with real Envoys: failed parts and their status, mutual TLS, a revocation, a rotation and the end of a workload.
 #[derive(Debug, Parser)]

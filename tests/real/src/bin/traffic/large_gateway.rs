@@ -28,7 +28,7 @@ const EDIT_BYTES: u64 = 2_000;
 const RECEIVED_BYTES: &str = "cluster.control_plane.upstream_cx_rx_bytes_total";
 
 /// The time limit for each change.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 type Plane = ControlPlane<Tables, String>;
 

@@ -57,7 +57,7 @@ fn bootstraps(directory: &Path) -> Result<Vec<(&'static str, Bootstrap)>, TestEr
             bootstrap(server())
                 .with_sotw()
                 .with_unified_mux(true)
-                .with_back_off(Duration::from_secs(1), Duration::from_secs(60))
+                .with_back_off(Duration::from_secs(1), Duration::from_mins(1))
                 .with_admin((Ipv4Addr::LOCALHOST, 0).into()),
         ),
         (

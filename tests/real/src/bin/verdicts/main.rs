@@ -55,7 +55,7 @@ fn main() -> Result<ExitCode, TestError> {
     cases.retain(|case| args.selection.has(&case.name));
     let summary = summary(&cases);
     // A long deadline, so that a busy machine does not hide the invalid resource.
-    let gate = Arc::new(EnvoyGate::new(&args.envoy).with_deadline(Duration::from_secs(300)));
+    let gate = Arc::new(EnvoyGate::new(&args.envoy).with_deadline(Duration::from_mins(5)));
     for case in cases {
         let gate = Arc::clone(&gate);
         runner.add_blocking(case.name.clone(), move || compare(&gate, &case));

@@ -21,7 +21,7 @@ use prost::Name as _;
 use serde_json::{Value, json};
 
 /// Only reached if a step fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Each key starts and ends with one of these, so a part of a key shows too.
 const MARKS: [&str; 2] = ["madeUp", "keyEnd"];

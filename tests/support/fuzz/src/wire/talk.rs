@@ -29,7 +29,7 @@ const DELTA: &str =
 const MOMENT: Duration = Duration::from_millis(1);
 
 /// Longer than any timeout of the server.
-const LONG: Duration = Duration::from_secs(600);
+const LONG: Duration = Duration::from_mins(10);
 
 /// Small enough to reach all limits.
 pub(super) const MAX_REQUEST: usize = 1 << 14;

@@ -12,7 +12,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 /// Reached only if something hangs.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Counts streams, and those that ended because of a fault of the server.
 #[derive(Debug, Default)]

@@ -42,7 +42,7 @@ impl World {
             .tick_duration(TICK)
             .min_message_latency(Duration::from_millis(1))
             .max_message_latency(Duration::from_millis(10 + dice.below(200)))
-            .simulation_duration(Duration::from_secs(3600))
+            .simulation_duration(Duration::from_hours(1))
             .tcp_capacity(1 << 12)
             .enable_random_order()
             .build();

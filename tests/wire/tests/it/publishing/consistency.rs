@@ -1,5 +1,7 @@
 //! Inconsistent snapshots are published unless a policy denies them. Clients do not notice denied ones.
 
+use std::assert_matches;
+
 use portolan::consistency::{Checks, FindingKind, Policy};
 use portolan::core::well_known::ROUTE;
 use portolan::translator::Outcome;
@@ -40,7 +42,7 @@ async fn b74_by_default_inconsistent_snapshots_are_served() {
     envoy.drive();
 
     let report = plane.settle(Model::of(inconsistent())).await;
-    assert!(matches!(report.outcome, Outcome::Published { .. }));
+    assert_matches!(report.outcome, Outcome::Published { .. });
     let found = report.findings.as_ref().expect("it was checked");
     assert_eq!(found.to_string(), MISSING);
     envoy.drive();

@@ -1,6 +1,7 @@
 //! If a translator fails, the last known good snapshot stays published, also for new clients, and the report has the
 //! error.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,10 +71,8 @@ async fn a_translator_that_panics_keeps_the_last_good_snapshot() {
         ..Model::default()
     })
     .await;
-    assert!(matches!(
-        &report.outcome,
-        Outcome::Panicked { stage: Stage::Translate, message, .. } if message == "a translator's own fault"
-    ));
+    assert_matches!(&report.outcome,
+        Outcome::Panicked { stage: Stage::Translate, message, .. } if message == "a translator's own fault");
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,14 +83,12 @@ async fn a_translator_that_hangs_keeps_the_last_good_snapshot() {
         ..Model::default()
     })
     .await;
-    assert!(matches!(
-        report.outcome,
+    assert_matches!(report.outcome,
         Outcome::TimedOut {
             stage: Stage::Translate,
             deadline: DEADLINE,
             ..
-        }
-    ));
+        });
     assert_eq!(report.times.translate, DEADLINE);
 }
 
@@ -122,7 +119,7 @@ async fn a_translator_that_returns_garbage_keeps_the_last_good_snapshot() {
         (untyped.collect(), "has no type URL"),
     ] {
         let report = keeps_last_good(Model::of(resources)).await;
-        assert!(matches!(report.outcome, Outcome::TranslateFailed(_)));
+        assert_matches!(report.outcome, Outcome::TranslateFailed(_));
         let text = report.outcome.to_string();
         assert!(text.contains(complaint), "{text}");
     }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::testbed::client::{Adapter, CDS, Change, change, connect, open, request};
 
 /// Longer than any step takes.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The binary as a process, which ends with the test.
 struct Process {

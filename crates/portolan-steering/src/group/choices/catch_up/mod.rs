@@ -26,7 +26,7 @@ use crate::group::state::GroupState;
 use crate::group::stream::Stream;
 
 /// The time in which the nodes of a restarted server return. Envoy pauses for up to 30 s before a reconnect.
-const RECONNECTION: Duration = Duration::from_secs(60);
+const RECONNECTION: Duration = Duration::from_mins(1);
 
 /// The last catch-up of a group. The default stands for none.
 #[derive(Debug, Default)]

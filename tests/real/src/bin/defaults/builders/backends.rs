@@ -112,7 +112,7 @@ pub(super) async fn affinity(envoy: &Path) -> Result<(), TestError> {
     let route = |path| build::prefix_route(path, "pool");
     for with_balancer in [Cluster::with_ring_hash, Cluster::with_maglev] {
         let mut setup = Setup::new([
-            route("/new").with_cookie_affinity("session", Some(Duration::from_secs(60)))?,
+            route("/new").with_cookie_affinity("session", Some(Duration::from_mins(1)))?,
             route("/cookie").with_cookie_affinity("session", None)?,
             route("/header")
                 .with_header_affinity("X-User")

@@ -58,7 +58,7 @@ pub(super) async fn cors(envoy: &Path) -> Result<(), TestError> {
     ];
     let policy = build::wildcard_cors_policy(origins)?
         .with_exposed_headers(["x-a", "x-b"])
-        .with_max_age(Duration::from_secs(600));
+        .with_max_age(Duration::from_mins(10));
     let any = build::wildcard_cors_policy(["*"])?;
     let literal = build::cors_policy(["https://*.example"]);
     let mut setup = Setup::new([

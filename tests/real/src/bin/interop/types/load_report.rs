@@ -11,7 +11,7 @@ use crate::listener;
 
 const REQUESTS: u64 = 20;
 /// Envoy sends reports without an end, so a missing request needs a deadline for all of them.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_mins(1);
 const STOPPED: &str = "the control plane has stopped";
 
 pub(super) async fn check(stage: &Stage) -> Result<(), TestError> {

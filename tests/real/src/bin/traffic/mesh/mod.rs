@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use self::nodes::{CANARIES, Nodes};
 use self::replicas::{Fault, Replicas};
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 /// The time between the arrival of endpoints on the last node and their next change.
 const PAUSE: Duration = Duration::from_secs(3);
 

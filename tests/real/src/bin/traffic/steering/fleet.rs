@@ -18,7 +18,7 @@ use super::replica::{BAD_HOST, RELEASE};
 use crate::PROTOCOLS;
 use crate::lab::{GROUP, INGRESS};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The load on each of two virtual hosts of each Envoy.
 const MIX: Mix = Mix {
