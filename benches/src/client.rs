@@ -2,8 +2,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use portolan_core::TypeUrl;
-use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
 use portolan_engine::Variant;
+use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
 
 use crate::collection::glob;
 use crate::{Collection, Stream};

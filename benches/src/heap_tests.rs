@@ -6,8 +6,8 @@
 
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
-use portolan_engine::internal::DeltaRequest;
 use portolan_engine::Variant;
+use portolan_engine::internal::DeltaRequest;
 
 use crate::{Client, Collection, Gateway, Layout, Stream, Wants};
 

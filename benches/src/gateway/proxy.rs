@@ -6,8 +6,8 @@ use bytes::Bytes;
 use portolan_core::internal::FastHasher;
 use portolan_core::well_known::{CLUSTER, LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, References, Resource, Snapshot, TypeUrl};
-use portolan_engine::internal::{DeltaRequest, Response};
 use portolan_engine::ErrorDetail;
+use portolan_engine::internal::{DeltaRequest, Response};
 
 type NamesByType = BTreeMap<TypeUrl, Vec<Bytes>>;
 

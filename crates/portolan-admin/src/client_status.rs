@@ -14,7 +14,9 @@ use portolan_core::internal::body_len;
 use portolan_core::{Node, TypeUrl};
 use portolan_files::Printer;
 use portolan_server::internal::Blocking;
-use portolan_server::{HeldResource, HoldingState, Holdings, NodeStatus, RejectionStatus, TypeStatus, XdsServer};
+use portolan_server::{
+    HeldResource, HoldingState, Holdings, NodeStatus, RejectionStatus, TypeStatus, XdsServer,
+};
 use portolan_types::envoy::admin::v3::{ClientResourceStatus, UpdateFailureState};
 use portolan_types::envoy::config::core::v3 as core;
 use portolan_types::envoy::config::core::v3::node::UserAgentVersionType;

@@ -60,6 +60,6 @@ pub use crate::token::{Token, TokenError};
 /// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
 #[doc(hidden)]
 pub mod internal {
-pub use crate::history::{drains_between, fields_between};
-pub use crate::http_server::serve_http;
+    pub use crate::history::{drains_between, fields_between};
+    pub use crate::http_server::serve_http;
 }

@@ -4,11 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use axum::extract::{Path, State as Shared};
 use axum::response::{IntoResponse, Response};
-use portolan_core::well_known::ROUTE;
 use portolan_core::internal::WaitingHost;
+use portolan_core::well_known::ROUTE;
 use portolan_core::{Locality, ResourceTypes};
 use portolan_server::internal::StreamInspection;
-use portolan_server::{DelayedRemoval, DelayedUpdate, EndedStream, HoldingState, Holdings, Method, NodeStatus, RemovalDelay, ResponseStatus, StreamStatus, TypeStatus, XdsServer};
+use portolan_server::{
+    DelayedRemoval, DelayedUpdate, EndedStream, HoldingState, Holdings, Method, NodeStatus,
+    RemovalDelay, ResponseStatus, StreamStatus, TypeStatus, XdsServer,
+};
 use serde::Serialize;
 use tokio::time::timeout;
 

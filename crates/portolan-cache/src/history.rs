@@ -64,8 +64,8 @@ fn is_remembered(type_url: &TypeUrl) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use portolan_core::well_known::{CLUSTER, ENDPOINT};
     use portolan_core::internal::EntryForm;
+    use portolan_core::well_known::{CLUSTER, ENDPOINT};
     use portolan_core::{Resource, Selection};
 
     use super::*;

@@ -84,6 +84,6 @@ pub use snapshot_cache::{
 /// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
 #[doc(hidden)]
 pub mod internal {
-pub use crate::on_demand_cache::{Step, Ticket};
-pub use portolan_core::internal::CONFIGURATION;
+    pub use crate::on_demand_cache::{Step, Ticket};
+    pub use portolan_core::internal::CONFIGURATION;
 }

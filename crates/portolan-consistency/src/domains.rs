@@ -35,7 +35,7 @@ pub(crate) enum Baseline<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct DomainIndex {
     /// By the name of the route configuration. Only one with a claim from VHDS has an entry, so the others are never read.
-    by_routes: BTreeMap<String, Claims>,
+    by_routes: BTreeMap<String, DomainOwners>,
     /// Exactly the domains with several claimants, by route configuration. No set is empty.
     duplicates: BTreeMap<String, BTreeSet<String>>,
     /// The findings that the store has for `duplicates`.
@@ -44,7 +44,7 @@ pub(crate) struct DomainIndex {
 
 /// The claims in one route configuration.
 #[derive(Debug)]
-struct Claims {
+struct DomainOwners {
     /// Empty unless the route configuration has `vhds`.
     inline: BTreeMap<String, Claimant>,
     /// Each domain with the name of a host from VHDS, and its position in this host.
@@ -86,7 +86,7 @@ impl DomainIndex {
             let claims = self
                 .by_routes
                 .entry(routes.to_owned())
-                .or_insert_with(|| Claims {
+                .or_insert_with(|| DomainOwners {
                     inline: rivals(next.lookup(&ROUTE, routes).present()),
                     discovered: BTreeMap::new(),
                 });
@@ -140,7 +140,7 @@ impl DomainIndex {
     }
 }
 
-impl Claims {
+impl DomainOwners {
     /// The inline host is first, and the others follow by name.
     fn claimants<'a>(&'a self, domain: &'a str) -> impl Iterator<Item = Claimant> + 'a {
         let from_domain = self.discovered.range((domain.to_owned(), Name::from(""))..);

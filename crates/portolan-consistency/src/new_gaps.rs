@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use portolan_analysis::pieces::Pieces;
 use portolan_analysis::internal::validated_clusters;
+use portolan_analysis::pieces::Pieces;
 use portolan_core::well_known::{CLUSTER, SECRET};
 use portolan_core::{Lookup, Name, Snapshot, TypeUrl};
 

@@ -9,8 +9,8 @@ use crate::{resource, resource_set};
 /// references and validation results. The pool keeps none of them alive.
 #[derive(Default)]
 pub struct Pool {
-    pub(crate) resources: Interner<resource::Inner>,
-    pub(crate) sets: Interner<resource_set::Inner>,
+    pub(crate) resources: Interner<resource::ResourceInner>,
+    pub(crate) sets: Interner<resource_set::SetInner>,
 }
 
 impl fmt::Debug for Pool {

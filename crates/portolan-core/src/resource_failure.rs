@@ -176,9 +176,9 @@ mod tests {
     use std::assert_matches;
 
     use super::*;
-    use crate::well_known::CLUSTER;
-    use crate::resource::EntryForm;
     use crate::Resource;
+    use crate::resource::EntryForm;
+    use crate::well_known::CLUSTER;
 
     fn failed(failure: ResourceFailure) -> Resource {
         Resource::failed(CLUSTER, "a", failure).unwrap()

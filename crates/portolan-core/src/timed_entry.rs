@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::internal::protobuf::put_varint;
-use crate::resource::{put_name, EntryForm};
+use crate::resource::{EntryForm, put_name};
 use crate::wire::{field_len, put_field, put_head, varint_len};
 use crate::{Name, Resource, Version};
 

@@ -5,11 +5,11 @@ use portolan_core::{
     Name, Publication, ResourceSet, ResourceType, Selection, SubscriptionChange, Version,
 };
 
+use crate::config::Scope;
+use crate::message::{Response, SotwRequest};
 use crate::request::{Load, resolve};
 use crate::subscription::Subscription;
 use crate::subscription::update::InvalidName;
-use crate::message::{Response, SotwRequest};
-use crate::config::Scope;
 use crate::{ClientFeatures, Nonce, ProtocolError, Reason, SessionConfig, TtlPolicy, Variant};
 
 /// A unary request, which gets one response and no updates (C-049).

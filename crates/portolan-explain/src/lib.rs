@@ -59,7 +59,7 @@ pub use request::{HttpRequest, InvalidHttpRequest};
 /// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
 #[doc(hidden)]
 pub mod internal {
-pub use crate::plan::keeps_all_outcomes;
-pub use crate::redact::is_credential;
-pub use crate::shadowed::ShadowSearch;
+    pub use crate::plan::keeps_all_outcomes;
+    pub use crate::redact::is_credential;
+    pub use crate::shadowed::ShadowSearch;
 }

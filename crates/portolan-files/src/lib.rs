@@ -84,14 +84,14 @@ pub use write::to_yaml;
 /// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
 #[doc(hidden)]
 pub mod internal {
-pub use crate::abridge::abridge::abridge;
-pub use crate::extensions::missing_extensions;
-pub use crate::free_texts::{ClassifiedJson, ClassifiedText};
-pub use crate::json::check_values;
-pub use crate::local_references::LocalReference;
-pub use crate::merge::is_repetition;
-pub use crate::patch::PatchCache;
-pub use crate::reader::on_one_thread;
-pub use crate::redact::secret_values;
-pub use crate::subscription::WriterLock;
+    pub use crate::abridge::abridge;
+    pub use crate::extensions::missing_extensions;
+    pub use crate::free_texts::{ClassifiedJson, ClassifiedText};
+    pub use crate::json::check_values;
+    pub use crate::local_references::LocalReference;
+    pub use crate::merge::is_repetition;
+    pub use crate::patch::PatchCache;
+    pub use crate::reader::on_one_thread;
+    pub use crate::redact::secret_values;
+    pub use crate::subscription::WriterLock;
 }

@@ -45,11 +45,11 @@ typed! {
 
 #[cfg(test)]
 mod tests {
-    use portolan_types::envoy::config::core::v3 as ours;
     use envoy_types::pb::envoy::config::core::v3::Metadata;
     use envoy_types::pb::google::protobuf::value::Kind;
     use envoy_types::pb::google::protobuf::{Struct, Value};
     use envoy_types::util::pack_any;
+    use portolan_types::envoy::config::core::v3 as ours;
 
     use super::*;
 
@@ -74,8 +74,7 @@ mod tests {
 
     #[test]
     fn sorted_messages_equal_those_of_portolan_types() {
-        let body =
-            |config: TypedExtensionConfig| config.to_resource().build().unwrap().body();
+        let body = |config: TypedExtensionConfig| config.to_resource().build().unwrap().body();
         let bytes = body(config(0..20));
         let sorted = ours::TypedExtensionConfig::decode(&*bytes).unwrap();
         let packed = sorted.typed_config.unwrap();

@@ -70,8 +70,8 @@ pub use typed::{AddTyped, TypedResource};
 /// Items for the other crates of Portolan. They are not part of the API, and can change in each release.
 #[doc(hidden)]
 pub mod internal {
-pub use crate::inner::{bound_addresses, inner_name};
-pub use crate::build::bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
-pub use crate::build::duration::MAX_DURATION_SECONDS;
-pub use crate::build::health_host::is_valid_host_header;
+    pub use crate::build::bootstrap::{RAISED_REGEX_LIMIT, default_runtime};
+    pub use crate::build::duration::MAX_DURATION_SECONDS;
+    pub use crate::build::health_host::is_valid_host_header;
+    pub use crate::inner::{bound_addresses, inner_name};
 }

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::Node;
-use portolan_engine::internal::Claims;
 use portolan_engine::Variant;
+use portolan_engine::internal::Claims;
 
 use crate::callbacks::Observers;
 use crate::client_features::FeaturesOf;

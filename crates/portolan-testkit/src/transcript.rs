@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portolan_core::{Name, Resource, ResourceTypes, TypeUrl};
-use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
 use portolan_engine::Variant;
+use portolan_engine::internal::{DeltaRequest, Request, Response, SotwRequest};
 
 /// The messages of a stream, one line each, in the order in which the session handled requests and created responses.
 ///

@@ -2,8 +2,8 @@
 
 use portolan_core::node_hash::group_name;
 use portolan_core::{GroupKey, NodeHash};
-use portolan_explain::internal::keeps_all_outcomes;
 use portolan_explain::Expectations;
+use portolan_explain::internal::keeps_all_outcomes;
 use portolan_translator::{Gate, GateError, Proposal};
 
 use crate::ControlPlaneBuilder;

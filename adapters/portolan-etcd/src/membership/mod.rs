@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use portolan_admin::Admin;
-use portolan_core::internal::LogLimit;
 use portolan_core::GroupKey;
+use portolan_core::internal::LogLimit;
 use portolan_replicas::{Balancer, Replica};
 use portolan_server::XdsServer;
 use portolan_translator::{Follower, Publisher};

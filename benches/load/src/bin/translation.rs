@@ -15,7 +15,7 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum};
 use portolan::prelude::*;
 use portolan::tracked::{Part, Reader, Table, Tables, Tracked};
-use portolan::translator::{DebounceConfig, PublishLoopBuilder};
+use portolan::translator::{DebounceConfig, IncrementalTranslator, PublishLoopBuilder};
 use portolan::types::envoy::config::cluster::v3::Cluster;
 use portolan_load::{Error, own_cpu_time};
 

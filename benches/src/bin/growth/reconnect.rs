@@ -4,8 +4,8 @@ use bytes::Bytes;
 use portolan_benches::{Client, Collection, Stream};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{Resource, TypeUrl};
-use portolan_engine::internal::{DeltaRequest, Request};
 use portolan_engine::Variant;
+use portolan_engine::internal::{DeltaRequest, Request};
 
 use crate::{Growth, count};
 

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use portolan_benches::{Client, Collection, Linear, Mux, Sparse, Stream, Wants};
 use portolan_core::TypeUrl;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT};
-use portolan_engine::internal::Request;
 use portolan_engine::Variant;
+use portolan_engine::internal::Request;
 
 use crate::{Growth, count, count_beside};
 

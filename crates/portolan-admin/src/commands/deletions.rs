@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use portolan_cache::SnapshotCacheWriter;
-use portolan_core::internal::LogLimit;
 use portolan_core::GroupKey;
+use portolan_core::internal::LogLimit;
 use portolan_translator::{ConfirmError, DeletionId, PublishStatus, Publisher};
 
 use super::CommandContext;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::{Instant, SystemTime};
 
-use portolan_core::internal::{lock, LogLimit};
 use portolan_core::Peer;
+use portolan_core::internal::{LogLimit, lock};
 
 use super::request::{Command, Signature};
 use crate::api::{CommandRecord, CommandReport};

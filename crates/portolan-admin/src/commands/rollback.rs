@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use portolan_core::well_known::LISTENER;
-use portolan_core::internal::LogLimit;
 use portolan_core::Snapshot;
+use portolan_core::internal::LogLimit;
+use portolan_core::well_known::LISTENER;
 use portolan_steering::{ConfigId, GroupRollback, Revision, Steering, SteeringError, Until};
 
 use super::CommandContext;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
-use portolan_core::internal::{lock, ValueId};
+use portolan_core::internal::{ValueId, lock};
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET};
 use portolan_core::{Name, ResourceSet, TypeUrl};
 use portolan_files::internal::missing_extensions;

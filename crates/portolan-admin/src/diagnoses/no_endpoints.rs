@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use portolan_cache::PastPublication;
-use portolan_core::internal::{lock, ValueId};
+use portolan_core::internal::{ValueId, lock};
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{Name, References, Resource, ResourceSet, Snapshot};
 use portolan_steering::Steering;
@@ -163,7 +163,11 @@ fn diagnosis(
 ///
 /// Steering's updates reach further back than the stored publications. They have no content, and old ones are merged, so the problem
 /// can be older than this.
-fn unchanged_since(steering: &Steering, group: &str, assignments: &SharedNames) -> Option<SystemTime> {
+fn unchanged_since(
+    steering: &Steering,
+    group: &str,
+    assignments: &SharedNames,
+) -> Option<SystemTime> {
     let updates = steering.updates(group);
     let update = updates.iter().rfind(|update| {
         let is_named = update.names.iter().any(|name| assignments.contains(name));
@@ -174,7 +178,11 @@ fn unchanged_since(steering: &Steering, group: &str, assignments: &SharedNames) 
     Some(update.last.max(edited).max(served))
 }
 
-fn assignments_of(clusters: &SharedNames, snapshot: &Snapshot, references: &dyn References) -> SharedNames {
+fn assignments_of(
+    clusters: &SharedNames,
+    snapshot: &Snapshot,
+    references: &dyn References,
+) -> SharedNames {
     let mut assignments = SharedNames::new();
     for name in clusters {
         if let Some(cluster) = snapshot.lookup(&CLUSTER, name).present() {
@@ -242,7 +250,11 @@ fn users(configuration: &Snapshot) -> impl Iterator<Item = &ResourceSet> {
         .map(|(_, set)| set)
 }
 
-fn used_among(clusters: &SharedNames, configuration: &Snapshot, references: &dyn References) -> SharedNames {
+fn used_among(
+    clusters: &SharedNames,
+    configuration: &Snapshot,
+    references: &dyn References,
+) -> SharedNames {
     let mut used = SharedNames::new();
     for resource in users(configuration).flat_map(ResourceSet::iter) {
         if used.len() == clusters.len() {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use portolan_server::internal::OversizedFailure;
 use portolan_server::StatusRegistry;
+use portolan_server::internal::OversizedFailure;
 
 use super::{Diagnosis, DiagnosisKind};
 use crate::type_names::type_name;

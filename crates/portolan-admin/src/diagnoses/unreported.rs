@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::SystemTime;
 
-use portolan_core::internal::{lock, ValueId};
-use portolan_core::well_known::CLUSTER;
 use portolan_core::Name;
+use portolan_core::internal::{ValueId, lock};
+use portolan_core::well_known::CLUSTER;
 use portolan_server::StatusRegistry;
 
 use super::{Diagnosis, DiagnosisKind, Origins};

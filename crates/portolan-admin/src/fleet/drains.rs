@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use portolan_cache::PastPublication;
-use portolan_core::internal::{lock, LogLimit};
+use portolan_core::internal::{LogLimit, lock};
 use portolan_core::well_known::{FILTER_CHAIN, LISTENER};
 use portolan_core::{Generation, Resource, ResourceSet, Snapshot, Version};
 use portolan_steering::{ConfigId, Steering};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use portolan_core::internal::LogLimit;
 use portolan_core::ResourceTypes;
+use portolan_core::internal::LogLimit;
 use portolan_server::{DelayedRemoval, NodeStatus, RemovalDelay};
 
 use crate::api::NoteJson;

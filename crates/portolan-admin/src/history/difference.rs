@@ -2,8 +2,8 @@
 
 use portolan_core::internal::LogLimit;
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
-use portolan_files::internal::abridge;
 use portolan_files::Printer;
+use portolan_files::internal::abridge;
 use portolan_steering::Steering;
 
 use super::fields::Fields;

@@ -3,8 +3,8 @@
 use std::time::SystemTime;
 
 use portolan_cache::PastPublication;
-use portolan_steering::internal::ModelChange;
 use portolan_steering::ConfigId;
+use portolan_steering::internal::ModelChange;
 
 use super::difference::{self, ChangedResource};
 use super::nodes::GroupNodes;

@@ -32,7 +32,7 @@ use http::Uri;
 use portolan_cache::PastPublication;
 use portolan_core::Snapshot;
 use portolan_server::internal::Blocking;
-use portolan_steering::internal::{ModelChange, ConfigAckStatus};
+use portolan_steering::internal::{ConfigAckStatus, ModelChange};
 use portolan_steering::{ConfigId, GroupStatus, QuarantineStatus, Steering};
 
 pub(crate) use self::difference::{Contents, Types};

@@ -3,8 +3,8 @@
 //! The fleet has had `v1`, `v2` and `bad`. The source of one replica has skipped `v2`, and that of another one is stuck at `v1`. Both
 //! must choose `v2`. The rules therefore read the periods and the model that the replicas share, and not the entries of this replica.
 
-use portolan_steering::internal::ConfigAckStatus;
 use portolan_steering::ConfigId;
+use portolan_steering::internal::ConfigAckStatus;
 
 use super::{Entry, History, MIN_PREFIX};
 use crate::reply::Problem;

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use portolan_cache::internal::CONFIGURATION;
 use portolan_cache::PastPublication;
-use portolan_core::well_known::{ENDPOINT, SECRET};
+use portolan_cache::internal::CONFIGURATION;
 use portolan_core::internal::LogLimit;
+use portolan_core::well_known::{ENDPOINT, SECRET};
 use portolan_core::{Snapshot, TypeUrl};
-use portolan_steering::internal::PastUpdate;
 use portolan_steering::Steering;
+use portolan_steering::internal::PastUpdate;
 
 use crate::api::UpdateJson;
 use crate::time::published_at;

@@ -96,7 +96,9 @@ impl Pieces<'_> {
     }
 
     fn effects(&self) -> Arc<Effects> {
-        self.comparison_cache().effects.get(&(), || self.find_effects())
+        self.comparison_cache()
+            .effects
+            .get(&(), || self.find_effects())
     }
 
     fn find_effects(&self) -> Effects {

@@ -9,8 +9,8 @@ use portolan_core::internal::protobuf;
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Name, Resource};
 
-use super::match_keys::{MatchKey, requests};
 use super::divided::{self, Divided, Member};
+use super::match_keys::{MatchKey, requests};
 use super::mix::placeholder_host;
 use super::piece::CLOSED;
 use super::{NEW, OLD, Piece, Pieces, STAND_IN};
@@ -86,7 +86,9 @@ impl Pieces<'_> {
     fn inherited_domains(&self, routes: &Piece, stale: &[&Piece]) -> Vec<MatchKey> {
         let has_wildcard = |host: &&Piece| {
             let match_keys = self.match_keys_of(NEW, host);
-            match_keys.iter().any(|match_key| match_key.name.contains(&b'*'))
+            match_keys
+                .iter()
+                .any(|match_key| match_key.name.contains(&b'*'))
         };
         if routes.type_url != ROUTE || !stale.iter().any(has_wildcard) {
             return Vec::new();
@@ -94,7 +96,8 @@ impl Pieces<'_> {
         let sides = [OLD, NEW].map(|side| self.claims_if(side, routes, |_| true));
         let mut lost = Vec::from_iter(sides[OLD].iter());
         lost.retain(|(match_key, owners)| {
-            sides[NEW].owners(match_key).is_none() && !stale.iter().any(|host| owners.contains(host))
+            sides[NEW].owners(match_key).is_none()
+                && !stale.iter().any(|host| owners.contains(host))
         });
         let mut lost = BTreeMap::from_iter(
             lost.into_iter()

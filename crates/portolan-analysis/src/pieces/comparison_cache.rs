@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 
-use portolan_core::internal::{lock, ValueId};
+use portolan_core::internal::{ValueId, lock};
 use portolan_core::{Diff, Name, References, TypeUrl};
 
 use super::alike::Effects;

@@ -236,8 +236,8 @@ fn name_of(url: &TypeUrl, number: u32, member: &[u8]) -> Result<Name, Malformed>
 
 #[cfg(test)]
 mod tests {
-    use portolan_core::internal::NoReferences;
     use portolan_core::Snapshot;
+    use portolan_core::internal::NoReferences;
 
     use super::*;
     use crate::pieces::Pieces;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::{LISTENER, ROUTE};
 
 use super::match_keys::{
-    Bucket, MatchKey, MatchKeys, DEFAULT_DETAIL, Destination, MovedDestinations, default_match_key,
+    Bucket, DEFAULT_DETAIL, Destination, MatchKey, MatchKeys, MovedDestinations, default_match_key,
     owners_of_moved_destinations, requests,
 };
 use super::{NEW, OLD, Piece, Pieces, STAND_IN};
@@ -59,7 +59,8 @@ impl Pieces<'_> {
                 continue;
             }
             let former_owners = before.owners(&match_key);
-            let has_name = resource.type_url != LISTENER || !matches!(&match_key.name[..], b"" | b"*");
+            let has_name =
+                resource.type_url != LISTENER || !matches!(&match_key.name[..], b"" | b"*");
             for owner in owners {
                 let had_claim = former_owners.is_some_and(|former| former.contains(owner));
                 if had_claim || usurpers.contains_key(owner) {
@@ -189,12 +190,18 @@ impl Pieces<'_> {
     }
 
     /// The match keys of a resource that need a placeholder, because another member would get their requests.
-    pub(super) fn to_close(&self, resource: &Piece, waits: &dyn Fn(&Piece) -> bool) -> Vec<MatchKey> {
+    pub(super) fn to_close(
+        &self,
+        resource: &Piece,
+        waits: &dyn Fn(&Piece) -> bool,
+    ) -> Vec<MatchKey> {
         let sides = [OLD, NEW].map(|side| self.match_keys(side, resource));
         let Some((mixed, closed)) = self.mixed_claims(&sides, waits) else {
             return Vec::new();
         };
-        let has_wildcard = mixed.iter().any(|(match_key, _)| match_key.name.contains(&b'*'));
+        let has_wildcard = mixed
+            .iter()
+            .any(|(match_key, _)| match_key.name.contains(&b'*'));
         let mut needed = closed.with_combinations();
         needed.retain(|(match_key, _)| {
             let may_reach_other_destination = mixed.has_other_destination(&match_key.destination);
@@ -272,7 +279,11 @@ impl Pieces<'_> {
             }
             // A placeholder that alone has its destination or name must close all of it. Envoy would give the rest to the default chain
             // (`FilterChainManagerImpl::findFilterChain`).
-            if match_key.name != b"*" && mixed.bucket(&match_key.destination, &match_key.name).is_none() {
+            if match_key.name != b"*"
+                && mixed
+                    .bucket(&match_key.destination, &match_key.name)
+                    .is_none()
+            {
                 match_key.detail.clear();
             }
             let shares_destination = match_key.destination == Destination::default()
@@ -295,7 +306,11 @@ impl Pieces<'_> {
 ///
 /// A placeholder for only the other combinations could take clients from a wider entry of that version. Without a placeholder, they
 /// could reach another chain.
-fn collides_with_kept(closed: &MatchKeys, mixed: &MatchKeys, waits: &dyn Fn(&Piece) -> bool) -> bool {
+fn collides_with_kept(
+    closed: &MatchKeys,
+    mixed: &MatchKeys,
+    waits: &dyn Fn(&Piece) -> bool,
+) -> bool {
     if closed.is_empty() {
         return false;
     }
@@ -313,7 +328,8 @@ fn without_collisions(needed: Vec<(MatchKey, Vec<MatchKey>)>, mixed: &MatchKeys)
     if needed.is_empty() {
         return Vec::new();
     }
-    let mut taken = BTreeSet::from_iter(mixed.combinations().iter().map(|(match_key, _)| match_key));
+    let mut taken =
+        BTreeSet::from_iter(mixed.combinations().iter().map(|(match_key, _)| match_key));
     let mut match_keys = Vec::new();
     for (match_key, mut combinations) in needed {
         let count = combinations.len();

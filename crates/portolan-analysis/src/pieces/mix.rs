@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use portolan_core::well_known::{CLUSTER, LISTENER};
 use portolan_core::{Name, Reference, Resource, ResourceSet, ResourceSetEdit, Snapshot, TypeUrl};
 
-use super::match_keys::MatchKey;
 use super::divided::{self, Member};
+use super::match_keys::MatchKey;
 use super::{NEW, OLD, Piece, Pieces, STAND_IN, decides};
 use crate::references::schema::chain_match::SERVER_NAMES;
 use crate::references::schema::{

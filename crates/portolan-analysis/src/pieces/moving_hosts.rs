@@ -16,8 +16,8 @@ use super::changed_hosts::{ChangedHost, first_domain, host_with_routes, name_of_
 use super::host_change::{HostChange, may_redirect_internally};
 use super::paths::{Depth, is_backend};
 use super::{OLD, Piece, Pieces, divided};
-use crate::references::schema::{DOMAINS, INLINE_HOSTS};
 use crate::changes::moves::Shift;
+use crate::references::schema::{DOMAINS, INLINE_HOSTS};
 use crate::references::shares::is_idle;
 use crate::wire;
 

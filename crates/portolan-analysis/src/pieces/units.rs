@@ -7,8 +7,8 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use portolan_core::well_known::CLUSTER;
 use portolan_core::internal::NewReference;
+use portolan_core::well_known::CLUSTER;
 use portolan_core::{Reference, TypeUrl};
 
 use super::paths::{is_backend, leads_on};

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use portolan_core::internal::ValueId;
 use portolan_core::TypeUrl;
+use portolan_core::internal::ValueId;
 
 use super::composite::Composite;
 use super::memo::Memo;

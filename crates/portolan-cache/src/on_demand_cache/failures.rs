@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use portolan_core::node_hash::group_name;
-use portolan_core::internal::LogLimit;
 use portolan_core::GroupKey;
+use portolan_core::internal::LogLimit;
+use portolan_core::node_hash::group_name;
 
 use super::resolution::RequestedName;
 

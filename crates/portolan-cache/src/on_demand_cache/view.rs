@@ -2,8 +2,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::internal::{ViewWrapper, IdleProgress};
-use portolan_core::{Delivery, GroupKey, Name, Publication, ReportedVersions, ResourceSet, Settlement, SubscriptionChange, TurnEnd, TypeUrl, View};
+use portolan_core::internal::{IdleProgress, ViewWrapper};
+use portolan_core::{
+    Delivery, GroupKey, Name, Publication, ReportedVersions, ResourceSet, Settlement,
+    SubscriptionChange, TurnEnd, TypeUrl, View,
+};
 
 use super::store::OnDemandStore;
 

@@ -9,8 +9,8 @@ use portolan::admin::internal::fields_between;
 use portolan::core::internal::text::cut_middle;
 use portolan::explain::internal::is_credential;
 use portolan::types::Any;
-use portolan_files::internal::{ClassifiedJson as Json, ClassifiedText as Text};
 use portolan_files::Printer;
+use portolan_files::internal::{ClassifiedJson as Json, ClassifiedText as Text};
 use serde_json::Value;
 
 use super::map_keys::PUBLIC_MAPS;

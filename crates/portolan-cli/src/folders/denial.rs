@@ -4,8 +4,8 @@ use portolan::consistency::{Checker, Finding, FindingKind};
 use portolan::core::well_known::{CLUSTER, ENDPOINT, SECRET};
 use portolan::core::{Name, ResourceSet, Snapshot, TypeUrl};
 use portolan::resources::EnvoyReferences;
-use portolan::translator::internal::DeniedResources;
 use portolan::translator::PastDenial;
+use portolan::translator::internal::DeniedResources;
 
 use super::files::Files;
 use super::{Group, GroupVerdict, is_error};

@@ -147,7 +147,7 @@ fn user() -> Option<String> {
 
 /// The name of the user where no variable has it, as in most containers.
 fn account() -> Option<String> {
-    let output = std::process::OperatorCommand::new("whoami").output().ok()?;
+    let output = std::process::Command::new("whoami").output().ok()?;
     let name = String::from_utf8(output.stdout).ok()?.trim().to_owned();
     (output.status.success() && !name.is_empty()).then_some(name)
 }

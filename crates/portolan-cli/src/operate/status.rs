@@ -22,7 +22,11 @@ pub(crate) struct StatusArgs {
     long: bool,
 }
 
-pub(super) async fn run(args: StatusArgs, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    args: StatusArgs,
+    remote: &mut Remote,
+    json: bool,
+) -> Result<Exit, Failure> {
     let mut status = FleetOverview::read(remote).await?;
     let mut group = args.group;
     if let Some(id) = &args.node {

@@ -5,11 +5,11 @@ use portolan_core::internal::protobuf::{self, Value};
 use super::location::{Location, Step};
 use super::messages::message_of;
 use super::plan::{Holds, Members, Message};
-use super::structure::{Body, Field};
+use super::structure::{Body, NamedField};
 use super::wire;
 
-const ANY_URL: Field = Field("type_url", 1);
-const ANY_VALUE: Field = Field("value", 2);
+const ANY_URL: NamedField = NamedField("type_url", 1);
+const ANY_VALUE: NamedField = NamedField("value", 2);
 
 /// Calls `visit` for the message in each field. That includes the content of an `Any` of a known type.
 pub(super) fn for_each_nested<'a>(

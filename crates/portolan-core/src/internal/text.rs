@@ -1,7 +1,5 @@
 //! Limits the length of a text that a client, a model or another program controls. No function splits a character.
 
-#![expect(clippy::disallowed_methods, reason = "the replacement of the method")]
-
 use std::borrow::Cow;
 
 /// Replaces the middle of a long text.

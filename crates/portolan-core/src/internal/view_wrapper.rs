@@ -2,7 +2,10 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use crate::delivery::IdleProgress;
-use crate::{Delivery, Publication, ReportedVersions, ResourceSet, Settlement, SubscriptionChange, TurnEnd, TypeUrl, View};
+use crate::{
+    Delivery, Publication, ReportedVersions, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
+    TypeUrl, View,
+};
 
 /// A view that wraps other views. It has the methods of [`View`], which documents them, but no defaults.
 ///

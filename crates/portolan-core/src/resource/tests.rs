@@ -117,13 +117,11 @@ fn c337_a_name_in_url_form_must_have_the_type_of_the_resource() {
         "xdstp://a/envoy.config.cluster.v3.Cluster/x#f",
     ] {
         let named = Resource::builder(CLUSTER, name, &b""[..]).build();
-        assert_matches!(named, Err(ResourceError::InvalidName { .. }),
-            "{name}");
+        assert_matches!(named, Err(ResourceError::InvalidName { .. }), "{name}");
         let aliased = Resource::builder(CLUSTER, "a", &b""[..])
             .alias(name)
             .build();
-        assert_matches!(aliased, Err(ResourceError::InvalidName { .. }),
-            "{name}");
+        assert_matches!(aliased, Err(ResourceError::InvalidName { .. }), "{name}");
     }
 }
 

@@ -100,8 +100,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::well_known::CLUSTER;
     use crate::resource::EntryForm;
+    use crate::well_known::CLUSTER;
     use crate::{Resource, Selection};
 
     fn resource(number: usize, body: u8) -> Resource {

@@ -6,9 +6,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::well_known::CLUSTER;
-use crate::resource::EntryForm;
 use crate::references::NoReferences;
+use crate::resource::EntryForm;
+use crate::well_known::CLUSTER;
 use crate::{ResourceError, ResourceFailure};
 
 fn resource(name: &str, body: u8) -> Resource {

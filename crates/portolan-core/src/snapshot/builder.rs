@@ -1,10 +1,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Coverage, SnapshotInner, Referrers, Snapshot, TypeEntry};
-use crate::resource_set::{Changes, ValueId};
+use super::{Coverage, Referrers, Snapshot, SnapshotInner, TypeEntry};
 use crate::pool::Pool;
-use crate::{Lookup, Name, Resource, ResourceBuilder, ResourceError, ResourceFailure, ResourceSet, TypeUrl, Version};
+use crate::resource_set::{Changes, ValueId};
+use crate::{
+    Lookup, Name, Resource, ResourceBuilder, ResourceError, ResourceFailure, ResourceSet, TypeUrl,
+    Version,
+};
 
 /// Collects the resources for a [`Snapshot`]. Outside of a translator, get one from [`Snapshot::builder`], and finish with
 /// [`build`](Self::build).

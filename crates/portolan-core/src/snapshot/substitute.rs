@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::{SnapshotInner, Referrers, Snapshot, TypeEntry};
+use super::{Referrers, Snapshot, SnapshotInner, TypeEntry};
 use crate::resource_set::ValueId;
 use crate::{ResourceSet, TypeUrl, Version};
 

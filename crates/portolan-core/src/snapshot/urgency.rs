@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{SnapshotInner, Referrers, Snapshot};
+use super::{Referrers, Snapshot, SnapshotInner};
 use crate::resource_set::ValueId;
 
 impl Snapshot {

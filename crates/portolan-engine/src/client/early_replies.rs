@@ -73,8 +73,8 @@ impl EarlyNames {
 
 #[cfg(test)]
 mod tests {
-    use core::assert_matches;
     use alloc::format;
+    use core::assert_matches;
 
     use super::*;
 

@@ -12,8 +12,8 @@ use foldhash::quality::FixedState;
 use portolan_core::{Name, TypeUrl};
 
 use super::TypeState;
-use crate::message::Request;
 use crate::Variant;
+use crate::message::Request;
 
 /// Most names that are remembered one by one. If there are more, no version of the type is trusted.
 pub(super) const MAX_NAMES: usize = 64;

@@ -3,9 +3,9 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use portolan_core::internal::nack_text::NackText;
-use portolan_core::internal::Blame;
 use portolan_core::Name;
+use portolan_core::internal::Blame;
+use portolan_core::internal::nack_text::NackText;
 
 use super::ResponseNames;
 

@@ -7,9 +7,9 @@ use portolan_core::{Name, Version};
 use super::confirmations::Confirmations;
 use super::corrections::Corrections;
 use super::false_acks::FalseAcks;
+use super::last_acked::LastAcked;
 use super::nack_causes::NackCauses;
 use super::nack_retry::NackRetry;
-use super::last_acked::LastAcked;
 use super::suspects::Suspects;
 use crate::client::ResponseNames;
 

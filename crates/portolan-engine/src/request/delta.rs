@@ -7,9 +7,9 @@ use super::new_type::NewType;
 use crate::client::{
     Client, Delivered, EarlyNames, InitialReply, ReplyReason, TypeState, UnackedResources,
 };
+use crate::message::DeltaRequest;
 use crate::subscription::update::{SubscriptionUpdate, text};
 use crate::transition::InitialVersions;
-use crate::message::DeltaRequest;
 use crate::{ClientFeatures, ProtocolError};
 
 pub(super) fn handle(

@@ -18,9 +18,9 @@ use self::escape::escape;
 pub(crate) use self::limits::Load;
 use self::new_type::NewType;
 use crate::client::{Client, TypeState};
-use crate::subscription::update::{InvalidName, SubscriptionUpdate};
-use crate::message::Request;
 use crate::config::Scope;
+use crate::message::Request;
+use crate::subscription::update::{InvalidName, SubscriptionUpdate};
 use crate::{Event, ProtocolError, Variant};
 
 /// Longest part of a foreign type URL that an error repeats.

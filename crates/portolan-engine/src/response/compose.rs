@@ -1,11 +1,15 @@
 use portolan_core::{ResourceSet, Selection};
 
-use super::{ResponseContext, Outcome, Payload, full_state, partial, resource_errors};
+use super::{Outcome, Payload, ResponseContext, full_state, partial, resource_errors};
 use crate::Reason;
 use crate::client::TypeState;
 
 /// Composes the response for a type.
-pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &ResponseContext<'_>) -> Outcome {
+pub(super) fn compose(
+    state: &TypeState,
+    set: &ResourceSet,
+    context: &ResponseContext<'_>,
+) -> Outcome {
     if state.is_full_state() {
         return full_state::compose(state, set, context);
     }

@@ -2,13 +2,17 @@ use alloc::collections::BTreeSet;
 
 use portolan_core::{Name, ResourceSet, Selection};
 
-use super::{Changes, ResponseContext, Outcome, Payload};
+use super::{Changes, Outcome, Payload, ResponseContext};
 use crate::Reason;
 use crate::client::{ReplyReason, ResponseNames, TypeState};
 
 /// A full-state type in SotW: each response holds everything that the client subscribes to (C-068, C-130), including resources
 /// that the client NACKed (C-107).
-pub(super) fn compose(state: &TypeState, set: &ResourceSet, context: &ResponseContext<'_>) -> Outcome {
+pub(super) fn compose(
+    state: &TypeState,
+    set: &ResourceSet,
+    context: &ResponseContext<'_>,
+) -> Outcome {
     let changes = Changes::between(state, set);
     let replies = &state.replies;
     let has_changed = !changes.is_empty();

@@ -10,8 +10,8 @@ use core::time::Duration;
 use portolan_core::Name;
 
 use crate::client::{Client, TypeState};
-use crate::transition::Planner;
 use crate::message::{DeltaRequest, Request};
+use crate::transition::Planner;
 
 /// The longest time from a request to its turn. Further requests do not extend it.
 const MAX_DELAY: Duration = Duration::from_millis(100);

@@ -9,8 +9,8 @@ use portolan_core::{Name, References, Resource, ResourceSet, Selection};
 
 use super::Payload;
 use super::turn::Turn;
-use crate::message::Response;
 use crate::client::{Client, TypeState};
+use crate::message::Response;
 
 impl Turn {
     /// The next response with renewals.

@@ -10,9 +10,9 @@ use portolan_core::Selection;
 
 use super::Payload;
 use super::turn::Turn;
+use crate::Reason;
 use crate::client::{Client, EmptyReplies, TypeState};
 use crate::message::Response;
-use crate::Reason;
 
 impl Turn {
     /// The next empty response, after everything else of the turn. As with a heartbeat, nothing waits for its ACK.

@@ -164,7 +164,11 @@ impl FormerUsers {
             user.enter(stage, cx.now);
             let end = user.end(cx);
             // After the ACK only the time matters. Before, each request may bring the answer.
-            let next_change = if stage == DropStage::Acked { end } else { cx.now };
+            let next_change = if stage == DropStage::Acked {
+                end
+            } else {
+                cx.now
+            };
             review_at = review_at.min(next_change);
             cx.now < end
         });
@@ -324,7 +328,9 @@ impl User {
         let duration = match self.stage {
             DropStage::Nacked => Duration::MAX,
             DropStage::Unsent | DropStage::Sent => times.max_removal_delay(),
-            DropStage::Acked if self.drains => times.drain_time().saturating_add(times.grace_period()),
+            DropStage::Acked if self.drains => {
+                times.drain_time().saturating_add(times.grace_period())
+            }
             DropStage::Acked => times.grace_period(),
         };
         self.since.saturating_add(duration)

@@ -331,7 +331,10 @@ fn a_credential_in_a_matcher_for_a_url_is_hidden() {
         let impact = Evaluator::new(&shop(&[], &[])).compare(&Evaluator::new(&new));
         assert_eq!(impact.gaps(), [""; 0], "{test}");
         let request = impact.changes()[0].request().to_string();
-        assert!(request.contains(portolan_core::internal::REDACTED), "{request}");
+        assert!(
+            request.contains(portolan_core::internal::REDACTED),
+            "{request}"
+        );
         let shown = json!([json!(impact), json!(explain(&new, "/"))]).to_string();
         assert!(!shown.contains("madeUp"), "{shown}");
     }

@@ -7,7 +7,7 @@ use portolan_core::internal::field_numbers::any;
 use portolan_core::internal::protobuf::{self, Value, Wire};
 use prost::Message as _;
 
-use super::schema::{SortedType, MapSchema};
+use super::schema::{MapSchema, SortedType};
 
 const ANY: &str = "google.protobuf.Any";
 const ENTRY_KEY: u32 = 1;
@@ -16,7 +16,11 @@ const ENTRY_KEY: u32 = 1;
 const MAX_DEPTH: usize = 100;
 
 /// Returns the first fault with its place. A fault leaves its own message unsorted, but not the others.
-pub(super) fn maps(schema: &MapSchema, message: &SortedType, bytes: &mut [u8]) -> Result<(), String> {
+pub(super) fn maps(
+    schema: &MapSchema,
+    message: &SortedType,
+    bytes: &mut [u8],
+) -> Result<(), String> {
     let mut walk = Walk {
         schema,
         fault: None,

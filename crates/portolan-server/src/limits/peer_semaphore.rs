@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
-use portolan_core::internal::{lock, PeerQueue, QueuePlace};
+use portolan_core::internal::{PeerQueue, QueuePlace, lock};
 use tokio::sync::oneshot;
 
 /// A semaphore that serves addresses and their connections round-robin.

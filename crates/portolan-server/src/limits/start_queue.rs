@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use portolan_core::internal::{lock, PeerQueue, QueuePlace};
+use portolan_core::internal::{PeerQueue, QueuePlace, lock};
 use portolan_engine::internal::Request;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;

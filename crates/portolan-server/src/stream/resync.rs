@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use portolan_core::internal::lock;
 use portolan_core::{Node, View};
-use portolan_engine::internal::{Claims, Scope, Session};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Claims, Scope, Session};
 use tokio::time::Instant;
 
 use crate::shared::Shared;

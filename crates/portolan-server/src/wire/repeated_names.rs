@@ -6,8 +6,8 @@ use bytes::Bytes;
 use foldhash::quality::FixedState;
 use portolan_core::internal::field_numbers::discovery_request;
 use portolan_core::internal::protobuf::{self, Value};
-use portolan_engine::internal::{Request, SotwRequest};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Request, SotwRequest};
 
 use super::request::{Bounds, Inbound, read};
 use crate::RequestError;

@@ -2,8 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use portolan_core::Name;
-use portolan_engine::internal::Response;
 use portolan_engine::Variant;
+use portolan_engine::internal::Response;
 
 use crate::CloseReason;
 

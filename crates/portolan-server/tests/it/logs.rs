@@ -250,7 +250,7 @@ async fn live() {
     wait_for_a_snapshot_and_a_name().await;
     reconnect_with_unknown_clusters().await;
     open_stream_with_transitions().await;
-    crate::unknown_past::cause_resend().await;
+    crate::resync::cause_resend().await;
     let starting_envoy = large_responses::first_request("envoy", &CLUSTER);
     large_responses::read_all(&large_responses::server(&CLUSTER), &starting_envoy).await;
     let source = TestSource::with_clusters(&[("a", b"1")]);

@@ -36,6 +36,7 @@ mod reflection;
 mod released;
 mod requests;
 mod responses;
+mod resync;
 mod schema;
 mod secret_access;
 mod services;
@@ -52,7 +53,6 @@ mod ttl;
 mod turns;
 #[cfg(unix)]
 mod unix_socket;
-mod unknown_past;
 mod unknown_services;
 mod warnings;
 mod wildcard;

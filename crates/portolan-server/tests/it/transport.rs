@@ -327,8 +327,10 @@ struct Ports(Mutex<Vec<u16>>);
 
 impl Callbacks for Ports {
     fn stream_closed(&self, stream: &StreamInfo, reason: &CloseReason) {
-        assert_matches!(reason,
-            CloseReason::Expired { answered: true } | CloseReason::Disconnected);
+        assert_matches!(
+            reason,
+            CloseReason::Expired { answered: true } | CloseReason::Disconnected
+        );
         self.0
             .lock()
             .unwrap()

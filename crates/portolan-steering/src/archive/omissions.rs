@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use portolan_core::internal::{lock, LogLimit, REDACTED};
+use portolan_core::internal::{LogLimit, REDACTED, lock};
 use portolan_core::well_known::SECRET;
 use portolan_core::{Name, Resource, TypeUrl};
 use portolan_files::Printer;

@@ -1,7 +1,7 @@
 use std::cell::RefCell;
 use std::collections::HashSet;
 
-use portolan_core::internal::{Composed, SegmentCheck, Identity};
+use portolan_core::internal::{Composed, Identity, SegmentCheck};
 use portolan_core::{Resource, TypeUrl};
 use portolan_files::Printer;
 use serde::{Deserialize, Serialize};

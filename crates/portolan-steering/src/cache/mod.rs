@@ -8,7 +8,10 @@ use std::time::SystemTime;
 
 use portolan_cache::{SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::internal::{SharedGuard, Withheld};
-use portolan_core::{Announced, Generation, Node, NodeHash, Peer, Published, ResourceSet, Snapshot, SnapshotWriter, Source, StreamError, View};
+use portolan_core::{
+    Announced, Generation, Node, NodeHash, Peer, Published, ResourceSet, Snapshot, SnapshotWriter,
+    Source, StreamError, View,
+};
 
 use crate::cache::view::SteeredView;
 use crate::commands::Steering;

@@ -17,7 +17,7 @@ use crate::decisions::{DecisionChange, Decisions, Until};
 use crate::driver::Driver;
 use crate::fleet::Outage;
 use crate::fleet::order::Revision;
-use crate::group::{Group, KeepingNode, PlacedNode, Placement, PlannedStep, ConfigAckStatus};
+use crate::group::{ConfigAckStatus, Group, KeepingNode, PlacedNode, Placement, PlannedStep};
 use crate::quarantine::QuarantineChange;
 use crate::registry::Groups;
 use crate::rollout::RolloutChange;

@@ -99,7 +99,11 @@ impl Staging {
     }
 
     /// `current` is the model that the nodes have from the model source.
-    pub(crate) fn slow_write_action(&mut self, current: Option<&Config>, now: Duration) -> Option<SlowWriteAction> {
+    pub(crate) fn slow_write_action(
+        &mut self,
+        current: Option<&Config>,
+        now: Duration,
+    ) -> Option<SlowWriteAction> {
         if now < self.deadline()? {
             return None;
         }
@@ -162,7 +166,10 @@ mod tests {
         assert!(slow_write_action(WAIT / 2).is_none());
         assert_matches!(slow_write_action(WAIT), Some(SlowWriteAction::Endpoints(_)));
         assert!(slow_write_action(19 * WAIT).is_none());
-        assert_matches!(slow_write_action(20 * WAIT), Some(SlowWriteAction::Everything(_)));
+        assert_matches!(
+            slow_write_action(20 * WAIT),
+            Some(SlowWriteAction::Everything(_))
+        );
         assert!(staging.ended(1, 21 * WAIT).is_none());
     }
 }

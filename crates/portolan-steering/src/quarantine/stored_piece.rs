@@ -3,7 +3,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use portolan_analysis::pieces::{Piece, PieceChange, Pieces};
-use portolan_core::internal::{protobuf, NoReferences};
+use portolan_core::internal::{NoReferences, protobuf};
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Resource, ResourceSet, Snapshot, TypeUrl};
 use serde::{Deserialize, Serialize};

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use portolan_core::internal::{fnv64, ValueId};
+use portolan_core::internal::{ValueId, fnv64};
 use portolan_core::{Resource, ResourceSet};
 
 use super::plan::Canary;
 use super::starting::Unanswered;
-use super::state::{Report, NodeCounts};
+use super::state::{NodeCounts, Report};
 use super::turnover::{ConnectedNodes, Presence};
 use crate::configuration::ConfigId;
 

@@ -101,7 +101,12 @@ impl Slots {
         self
     }
 
-    pub(super) fn count(&mut self, nodes: &ConnectedNodes, soak: Duration, now: Duration) -> Turnover {
+    pub(super) fn count(
+        &mut self,
+        nodes: &ConnectedNodes,
+        soak: Duration,
+        now: Duration,
+    ) -> Turnover {
         if !self.has_counted {
             self.has_counted = true;
             let oldest = nodes.present.values().map(|presence| presence.opened).min();

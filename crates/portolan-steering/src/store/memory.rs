@@ -37,17 +37,19 @@ impl DecisionStore for MemoryStore {
         expected: u64,
         value: Option<Vec<u8>>,
     ) -> StoreFuture<'a, bool> {
-        let is_written = self.0.send_if_modified(|MemoryContent { revision, values }| {
-            if values.get(key).map_or(0, |(revision, _)| *revision) != expected {
-                return false;
-            }
-            *revision += 1;
-            match value {
-                Some(value) => values.insert(key.to_owned(), (*revision, value)),
-                None => values.remove(key),
-            };
-            true
-        });
+        let is_written = self
+            .0
+            .send_if_modified(|MemoryContent { revision, values }| {
+                if values.get(key).map_or(0, |(revision, _)| *revision) != expected {
+                    return false;
+                }
+                *revision += 1;
+                match value {
+                    Some(value) => values.insert(key.to_owned(), (*revision, value)),
+                    None => values.remove(key),
+                };
+                true
+            });
         Box::pin(ready(Ok(is_written)))
     }
 

@@ -7,8 +7,8 @@ use portolan_core::well_known::ROUTE;
 use portolan_core::{
     Name, Node, Peer, ReportedVersions, Snapshot, Source as _, SubscriptionChange, View,
 };
-use portolan_steering::internal::ConfigAckStatus;
 use portolan_steering::ConfigId;
+use portolan_steering::internal::ConfigAckStatus;
 use portolan_testkit::fixture;
 use tempfile::{TempDir, tempdir};
 

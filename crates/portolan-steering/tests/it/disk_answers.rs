@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use portolan_steering::internal::ConfigAckStatus;
 use portolan_steering::ConfigId;
+use portolan_steering::internal::ConfigAckStatus;
 use portolan_testkit::fixture;
 use tempfile::{TempDir, tempdir};
 

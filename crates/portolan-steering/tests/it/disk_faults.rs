@@ -246,8 +246,10 @@ async fn a_locked_file_stops_no_publication_of_any_group() {
         }
     }
     let holds = cache.steering().status("g0").unwrap().holds;
-    assert_matches!(holds[0].cause,
-        HoldCause::StoreSlow | HoldCause::StoreFailed);
+    assert_matches!(
+        holds[0].cause,
+        HoldCause::StoreSlow | HoldCause::StoreFailed
+    );
 }
 
 #[tokio::test(start_paused = true)]

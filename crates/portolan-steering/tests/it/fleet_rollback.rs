@@ -76,8 +76,10 @@ async fn all_groups_on_all_replicas_return_to_a_label_or_a_time() {
         mesh.steering(0).release_fleet().await.unwrap();
         mesh.run(2).await;
         assert_eq!(mesh.revisions(), "5".repeat(13));
-        assert_matches!(steering.release_fleet().await,
-            Err(SteeringError::NothingToRelease));
+        assert_matches!(
+            steering.release_fleet().await,
+            Err(SteeringError::NothingToRelease)
+        );
     }
 }
 

@@ -108,12 +108,18 @@ async fn a_new_replica_obeys_a_rollback_to_a_configuration_that_it_never_had() {
 async fn invalid_commands_change_nothing() {
     let (replica, _) = fleet(Steering::builder(), 0).await;
     let (steering, unknown) = (replica.0.steering(), ConfigId::of(&model("x")));
-    assert_matches!(steering.rollback(GROUP, unknown, Until::Released).await,
-        Err(SteeringError::UnknownConfig(_)));
-    assert_matches!(steering.release("other").await,
-        Err(SteeringError::UnknownGroup(_)));
-    assert_matches!(steering.cancel_rollout(GROUP).await,
-        Err(SteeringError::NoRollout));
+    assert_matches!(
+        steering.rollback(GROUP, unknown, Until::Released).await,
+        Err(SteeringError::UnknownConfig(_))
+    );
+    assert_matches!(
+        steering.release("other").await,
+        Err(SteeringError::UnknownGroup(_))
+    );
+    assert_matches!(
+        steering.cancel_rollout(GROUP).await,
+        Err(SteeringError::NoRollout)
+    );
     assert!("12".parse::<ConfigId>().is_err());
     assert_eq!(replica.events(), []);
 }

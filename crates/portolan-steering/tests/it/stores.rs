@@ -310,8 +310,10 @@ async fn a_command_for_a_rollout_that_another_replica_has_ended_is_an_error() {
     }
     let [first, second] = replicas.each_ref().map(|replica| replica.0.steering());
     let results = tokio::join!(first.complete_rollout(GROUP), second.cancel_rollout(GROUP));
-    assert_matches!(results,
-            (Ok(()), Err(SteeringError::RolloutEnded)) | (Err(SteeringError::RolloutEnded), Ok(())));
+    assert_matches!(
+        results,
+        (Ok(()), Err(SteeringError::RolloutEnded)) | (Err(SteeringError::RolloutEnded), Ok(()))
+    );
 }
 
 #[tokio::test(start_paused = true)]

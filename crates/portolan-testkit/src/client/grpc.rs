@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_engine::internal::{Request, Response};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Request, Response};
 
 use super::Client;
 use super::mux::Mux;

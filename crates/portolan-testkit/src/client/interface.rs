@@ -1,8 +1,8 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use portolan_engine::internal::{Request, Response};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Request, Response};
 
 /// A client that a [`Pair`](crate::Pair) can drive. Like a session it has no clock of its own.
 pub trait Client: Debug {

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use portolan_core::Snapshot;
 use portolan_core::well_known::ROUTE;
-use portolan_engine::internal::Request;
 use portolan_engine::Event;
+use portolan_engine::internal::Request;
 
 use super::memory::Versions;
 use super::step::Expected;

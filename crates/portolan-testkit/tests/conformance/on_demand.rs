@@ -5,7 +5,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use portolan_cache::internal::Step;
-use portolan_cache::{OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions, SnapshotCache};
+use portolan_cache::{
+    OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions, SnapshotCache,
+};
 use portolan_core::{
     Announced, Delivery, Node, NodeId, Peer, Publication, ResourceTypes, Settlement, Snapshot,
     Source, StreamError, SubscriptionChange, View,

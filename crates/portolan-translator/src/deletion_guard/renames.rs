@@ -11,10 +11,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use portolan_analysis::pieces::{Piece, Pieces, STAND_IN};
+use portolan_core::internal::NoReferences;
 use portolan_core::internal::field_numbers::{filter_chain, filter_chain_match, virtual_host};
 use portolan_core::internal::protobuf::{fields, repeated};
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
-use portolan_core::internal::NoReferences;
 use portolan_core::{Name, Resource, Snapshot};
 
 use super::member_loss::{CHAINS, MemberKind, hosts_in, name_of_host};

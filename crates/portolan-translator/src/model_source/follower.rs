@@ -5,8 +5,8 @@ use std::sync::{Arc, Once, Weak};
 use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
-use portolan_core::internal::{catch_panic, LogLimit};
 use portolan_core::GroupKey;
+use portolan_core::internal::{LogLimit, catch_panic};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

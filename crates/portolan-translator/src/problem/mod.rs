@@ -16,7 +16,10 @@ use tokio::time::Instant;
 pub(crate) use self::frozen::Frozen;
 use crate::report::error_text::{MAX_REASONS_LEN, first_reasons, with_causes};
 use crate::translator::UnknownGroup;
-use crate::{DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome, PublishReport, consistency};
+use crate::{
+    DeletionId, EndpointLoss, GateError, MalformedResource, MassDeletion, Names, Outcome,
+    PublishReport, consistency,
+};
 
 /// A reason why changes of the model do not reach a group, or do not reach the loop.
 #[derive(Clone, Debug)]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use portolan_core::SnapshotBuilder;
-use portolan_translator::tracked::{Reader, Table, Tables, Tracked};
 use portolan_translator::internal::{PublishLoop, WatchedGroups};
+use portolan_translator::tracked::{Reader, Table, Tables, Tracked};
 use portolan_translator::{BoxError, Change, DebounceConfig, Extent};
 use tokio::time::{Instant, sleep, timeout};
 

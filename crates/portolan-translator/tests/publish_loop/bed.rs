@@ -227,10 +227,6 @@ impl Bed {
         }
     }
 
-    pub(crate) fn translator(&self) -> Scripted {
-        self.translator.clone()
-    }
-
     pub(crate) fn node_connects(&self, group: &str) {
         self.watch.first_node(
             &group.to_owned(),

@@ -4,9 +4,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use portolan_consistency::schema::Validator;
 use portolan_consistency::{Checks, FindingKind, Policy};
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::internal::NoReferences;
-use portolan_core::{Facts, ReadyWhen, Reference, References, Resource, ResourceError, SnapshotBuilder, SnapshotWriter, TypeUrl};
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::{
+    Facts, ReadyWhen, Reference, References, Resource, ResourceError, SnapshotBuilder,
+    SnapshotWriter, TypeUrl,
+};
 use portolan_translator::internal::{GroupWatch, PublishLoop};
 use portolan_translator::{Inconsistent, Outcome, PublishReport, Publisher, Translator};
 

@@ -88,8 +88,7 @@ async fn a_late_result_is_discarded_after_a_newer_translation() {
     latch.open();
     sleep(ms(1000)).await;
     assert_eq!(bed.served("edge").unwrap(), ["good"]);
-    assert_matches!(bed.report("edge").outcome,
-        Outcome::TranslateFailed(_));
+    assert_matches!(bed.report("edge").outcome, Outcome::TranslateFailed(_));
 }
 
 #[tokio::test(start_paused = true)]
@@ -103,8 +102,7 @@ async fn hanging_translations_use_a_limited_number_of_threads() {
         bed.translations_begin(1).await;
         advance(ms(500)).await;
         bed.publisher.flush().await.unwrap();
-        assert_matches!(bed.report("edge").outcome,
-            Outcome::TimedOut { .. });
+        assert_matches!(bed.report("edge").outcome, Outcome::TimedOut { .. });
     }
     bed.publisher.update(Model::of(["good"])).unwrap();
     bed.publisher.flush().await.unwrap();

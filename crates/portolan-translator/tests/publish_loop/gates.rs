@@ -149,9 +149,11 @@ async fn a_snapshot_is_not_published_if_a_gate_panics() {
     bed.settle(Model::of(["a"])).await;
     assert_eq!(bed.served("edge"), None);
     let outcome = &bed.report("edge").outcome;
-    assert_matches!(outcome,
+    assert_matches!(
+        outcome,
         Outcome::Panicked {
             stage: Stage::Gates,
             ..
-        });
+        }
+    );
 }

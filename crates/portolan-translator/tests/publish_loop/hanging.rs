@@ -28,8 +28,7 @@ async fn time_out(bed: &Bed, group: &str, latch: &Opener) {
     latch.latch().holds_one().await;
     advance(ms(500)).await;
     bed.publisher.flush().await.unwrap();
-    assert_matches!(bed.report(group).outcome,
-        Outcome::TimedOut { .. });
+    assert_matches!(bed.report(group).outcome, Outcome::TimedOut { .. });
 }
 
 #[tokio::test(start_paused = true)]

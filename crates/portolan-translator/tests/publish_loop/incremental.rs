@@ -7,7 +7,10 @@ use std::sync::{Arc, Mutex};
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{Resource, Snapshot, SnapshotBuilder, SnapshotWriter};
 use portolan_translator::internal::{PublishLoop, WatchedGroups};
-use portolan_translator::{BoxError, Change, Extent, IncrementalTranslator, MassDeletion, Outcome, PublishReport, Publisher, Stage, Translator};
+use portolan_translator::{
+    BoxError, Change, Extent, IncrementalTranslator, MassDeletion, Outcome, PublishReport,
+    Publisher, Stage, Translator,
+};
 use tokio::time::{advance, sleep};
 
 use crate::bed::{message, ms};
@@ -225,11 +228,13 @@ async fn after_a_panic_the_next_change_is_translated_in_full() {
     bed.model.insert("c", "1");
     bed.hand_in(&["c", "fatal"]);
     let report = bed.flush().await;
-    assert_matches!(report.outcome,
+    assert_matches!(
+        report.outcome,
         Outcome::Panicked {
             stage: Stage::Translate,
             ..
-        });
+        }
+    );
     assert_eq!(report.extent, Extent::Details);
     assert_eq!(bed.served(), ["a=1", "b=1"]);
     bed.calls();

@@ -90,11 +90,13 @@ async fn a_timeout_in_a_gate_is_reported_for_the_gate() {
     advance(ms(500)).await;
     bed.publisher.flush().await.unwrap();
     let report = bed.report("edge");
-    assert_matches!(report.outcome,
+    assert_matches!(
+        report.outcome,
         Outcome::TimedOut {
             stage: Stage::Gates,
             ..
-        });
+        }
+    );
     assert_eq!(
         (report.times.translate, report.times.gates),
         (ms(0), ms(500))

@@ -7,8 +7,8 @@ use portolan_core::well_known::CLUSTER;
 use portolan_core::{
     DeliverySink, GroupObserver, Node, Peer, Resource, SnapshotBuilder, SnapshotWriter, ViewId,
 };
-use portolan_translator::tracked::{Reader, Table, Tables, Tracked};
 use portolan_translator::internal::{DeliveryTracker, GroupWatch, PublishLoop};
+use portolan_translator::tracked::{Reader, Table, Tables, Tracked};
 use portolan_translator::{BoxError, Change, PublishError, Publisher, Reports};
 use tokio::task::JoinHandle;
 

@@ -74,8 +74,7 @@ async fn unchanged_content_is_not_published_again() {
     bed.settle(Model::of(["a", "b"])).await;
     let first = bed.cache.get(&"edge".to_owned()).unwrap();
     bed.settle(Model::of(["b", "a"])).await;
-    assert_matches!(bed.report("edge").outcome,
-        Outcome::Unchanged { .. });
+    assert_matches!(bed.report("edge").outcome, Outcome::Unchanged { .. });
     assert_eq!(bed.report("edge").revision.get(), 2);
     assert_eq!(bed.cache.get(&"edge".to_owned()).unwrap().id(), first.id());
 }

@@ -3,7 +3,9 @@
 use std::assert_matches;
 
 use portolan_core::{DeliverySink, Generation, Node, Settlement, ViewId};
-use portolan_translator::{Change, NodeOutcome, Outcome, Publishing, WaitError, WaitReport, WaitScope};
+use portolan_translator::{
+    Change, NodeOutcome, Outcome, Publishing, WaitError, WaitReport, WaitScope,
+};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{advance, sleep};
 
@@ -120,8 +122,7 @@ async fn a_wait_for_an_unchanged_model_uses_the_existing_publication() {
         .wait(WaitScope::all(), ms(10_000))
         .await
         .unwrap();
-    assert_matches!(bed.report("edge").outcome,
-        Outcome::Unchanged { .. });
+    assert_matches!(bed.report("edge").outcome, Outcome::Unchanged { .. });
     assert_eq!(outcomes(&waited), ["edge/a ACKed"]);
     assert_eq!(
         bed.elapsed(),

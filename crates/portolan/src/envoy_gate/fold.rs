@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 
-use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
 use portolan_core::internal::REDACTED;
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 use portolan_resources::build;
 use portolan_types::envoy::config::bootstrap::v3::Bootstrap;

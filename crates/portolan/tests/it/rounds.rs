@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use portolan::core::{Name, Resource, TypeUrl};
-use portolan::translator::internal::Protection;
 use portolan::translator::MassDeletionGuard;
+use portolan::translator::internal::Protection;
 
 /// The guard runs right before the checks, and passes each changed resource to its protection once.
 #[derive(Clone, Debug, Default)]

@@ -1,9 +1,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::internal::EntryForm;
-use portolan_core::{Name, Resource, ResourceBuilder, ResourceError, ResourceSet, Selection, Snapshot, SnapshotBuilder, TypeUrl};
+use portolan_core::well_known::{CLUSTER, ENDPOINT};
+use portolan_core::{
+    Name, Resource, ResourceBuilder, ResourceError, ResourceSet, Selection, Snapshot,
+    SnapshotBuilder, TypeUrl,
+};
 use portolan_types::envoy::service::discovery::v3::{DeltaDiscoveryResponse, DiscoveryResponse};
 use prost::Message;
 

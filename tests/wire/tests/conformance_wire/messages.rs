@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portolan::core::Name;
-use portolan::engine::internal::Request;
 use portolan::engine::ErrorDetail;
+use portolan::engine::internal::Request;
 use portolan::types::envoy::config::core::v3::Node;
 use portolan::types::envoy::service::discovery::v3::{
     DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse, Resource,

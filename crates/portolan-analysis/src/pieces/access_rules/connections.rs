@@ -80,7 +80,9 @@ impl Connections {
         chains: &BTreeSet<Piece>,
     ) -> Option<Requirements> {
         if !self.removed.is_empty() {
-            let mut match_keys = chains.iter().flat_map(|chain| change.match_keys_of(NEW, chain));
+            let mut match_keys = chains
+                .iter()
+                .flat_map(|chain| change.match_keys_of(NEW, chain));
             if match_keys.any(|match_key| self.may_follow_removed(&match_key.destination)) {
                 return None;
             }

@@ -9,7 +9,7 @@ use portolan_core::well_known::VIRTUAL_HOST;
 
 use super::order::{self, Front};
 use super::route::Route;
-use super::{Exposure, Search};
+use super::{Exposure, ExposureSearch};
 use crate::pieces::match_keys::requests;
 use crate::pieces::paths::Stop;
 use crate::pieces::{NEW, OLD, Piece};
@@ -28,7 +28,7 @@ enum Rivalry {
     Takeover,
 }
 
-impl Search<'_, '_> {
+impl ExposureSearch<'_, '_> {
     /// Compares the routes of a virtual host. Returns `false` if the piece is no virtual host, or differs in more than its routes.
     pub(super) fn compare_routes(&mut self, piece: &Piece) -> bool {
         let hosts = self.change.hosts(piece);
@@ -89,8 +89,9 @@ impl Search<'_, '_> {
             }
         }
         // A host that gives up a domain has changed its own settings, so all of its backends are exposed already.
-        rivals_by_host
-            .retain(|host, _| self.change.match_keys_of(OLD, host) == self.change.match_keys_of(NEW, host));
+        rivals_by_host.retain(|host, _| {
+            self.change.match_keys_of(OLD, host) == self.change.match_keys_of(NEW, host)
+        });
         Some(rivals_by_host)
     }
 

@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Mutex;
 
-use portolan_core::internal::{lock, ValueId};
+use portolan_core::internal::{ValueId, lock};
 use portolan_core::{Generation, NodeId, ResourceError};
 use proptest::prelude::*;
 

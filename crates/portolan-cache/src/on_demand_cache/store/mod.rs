@@ -5,8 +5,10 @@ use std::task::Waker;
 use std::time::Duration;
 use std::{fmt, iter};
 
-use portolan_core::internal::{lock, LogLimit};
-use portolan_core::{GroupKey, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl};
+use portolan_core::internal::{LogLimit, lock};
+use portolan_core::{
+    GroupKey, Lookup, Name, Published, Resource, Snapshot, SnapshotBuilder, TypeUrl,
+};
 
 use super::limits::OnDemandLimits;
 use super::names::Names;

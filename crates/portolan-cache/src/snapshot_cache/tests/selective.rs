@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use portolan_core::well_known::{ENDPOINT, ROUTE};
 use portolan_core::internal::IdleProgress;
+use portolan_core::well_known::{ENDPOINT, ROUTE};
 use portolan_core::{DeliverySink, Generation, Publication, SubscriptionChange, TurnEnd, TypeUrl};
 use proptest::prelude::*;
 

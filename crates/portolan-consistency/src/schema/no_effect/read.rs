@@ -8,7 +8,7 @@ use portolan_core::internal::text::cut_chars;
 use portolan_resources::reflect::convert_typed_structs;
 
 use super::access::{self, Effect};
-use super::address_ranges::{RuleRange, RemoteAddress, reads_proxy_protocol};
+use super::address_ranges::{RemoteAddress, RuleRange, reads_proxy_protocol};
 use super::alternatives::Alternatives;
 use super::domains::{HostMatching, odd_domains};
 use super::fault::MAX_NAME;
@@ -397,7 +397,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn rbac_test(&mut self, rule: Body<'_>, path: NamedField, header: NamedField, location: &Location<'_>) {
+    fn rbac_test(
+        &mut self,
+        rule: Body<'_>,
+        path: NamedField,
+        header: NamedField,
+        location: &Location<'_>,
+    ) {
         if [permission::NOT.0, principal::NOT.0].contains(&location.field.1) {
             self.effect = self.effect.negated();
         }
@@ -439,7 +445,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn overrides(&mut self, message: &str, body: Body<'a>, map: NamedField, location: &Location<'_>) {
+    fn overrides(
+        &mut self,
+        message: &str,
+        body: Body<'a>,
+        map: NamedField,
+        location: &Location<'_>,
+    ) {
         if !body.has(map) {
             return;
         }

@@ -119,7 +119,11 @@ pub(super) fn identity_headers((message, config): (&str, Body<'_>)) -> Vec<Strin
 }
 
 /// The key of the override in `map` that makes an API key filter set this header.
-pub(super) fn forwarding_override<'a>(body: Body<'a>, map: NamedField, header: &str) -> Option<&'a str> {
+pub(super) fn forwarding_override<'a>(
+    body: Body<'a>,
+    map: NamedField,
+    header: &str,
+) -> Option<&'a str> {
     body.all(map).find_map(|pair| {
         let (message, config) = match pair.any(entry::VALUE)? {
             (wrapper::TYPE, options) => options.any(wrapper::CONFIG)?,

@@ -30,8 +30,14 @@ const FALLBACK_KEYS: NamedField = NamedField("fallback_keys_subset", 3);
 const POLICIES: NamedField = NamedField("policies", 1);
 const EXTENSION: NamedField = NamedField("typed_extension_config", 4);
 const EXTENSION_CONFIG: NamedField = NamedField("typed_config", 2);
-const RING_SIZES: [NamedField; 2] = [NamedField("minimum_ring_size", 1), NamedField("maximum_ring_size", 4)];
-const TYPED_RING_SIZES: [NamedField; 2] = [NamedField("minimum_ring_size", 2), NamedField("maximum_ring_size", 3)];
+const RING_SIZES: [NamedField; 2] = [
+    NamedField("minimum_ring_size", 1),
+    NamedField("maximum_ring_size", 4),
+];
+const TYPED_RING_SIZES: [NamedField; 2] = [
+    NamedField("minimum_ring_size", 2),
+    NamedField("maximum_ring_size", 3),
+];
 const TABLE_SIZE: NamedField = NamedField("table_size", 1);
 const SUBSET_POLICY: NamedField = NamedField("subset_lb_policy", 9);
 const PICKING_POLICY: NamedField = NamedField("endpoint_picking_policy", 1);
@@ -291,7 +297,12 @@ fn typed_policy(policies: Body<'_>, reporter: &mut Reporter<'_>) {
     }
 }
 
-fn ring_sizes(config: Body<'_>, [min, max]: [NamedField; 2], path: &str, reporter: &mut Reporter<'_>) {
+fn ring_sizes(
+    config: Body<'_>,
+    [min, max]: [NamedField; 2],
+    path: &str,
+    reporter: &mut Reporter<'_>,
+) {
     let minimum = config.wrapped(min).unwrap_or(DEFAULT_MINIMUM_RING_SIZE);
     let maximum = config.wrapped(max).unwrap_or(DEFAULT_MAXIMUM_RING_SIZE);
     if minimum > maximum {

@@ -128,7 +128,10 @@ impl<'a> Body<'a> {
         let any = self.message(field)?;
         let url = any.text(NamedField("type_url", 1));
         let (_, name) = url.rsplit_once('/')?;
-        Some((name, any.message(NamedField("value", 2)).unwrap_or(Self::EMPTY)))
+        Some((
+            name,
+            any.message(NamedField("value", 2)).unwrap_or(Self::EMPTY),
+        ))
     }
 }
 

@@ -17,7 +17,8 @@ pub(super) const REQUIRES: NamedField = NamedField("requires", 2);
 pub(super) const REQUIREMENT_NAME: NamedField = NamedField("requirement_name", 3);
 pub(super) const PROVIDER_NAME: NamedField = NamedField("provider_name", 1);
 pub(super) const WITH_AUDIENCES: NamedField = NamedField("provider_and_audiences", 2);
-pub(super) const LISTS: [NamedField; 2] = [NamedField("requires_any", 3), NamedField("requires_all", 4)];
+pub(super) const LISTS: [NamedField; 2] =
+    [NamedField("requires_any", 3), NamedField("requires_all", 4)];
 pub(super) const REQUIREMENTS: NamedField = NamedField("requirements", 1);
 pub(super) const REMOTE_JWKS: NamedField = NamedField("remote_jwks", 3);
 pub(super) const LOCAL_JWKS: NamedField = NamedField("local_jwks", 4);

@@ -114,7 +114,11 @@ pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
 }
 
 /// Checks that all certificates are readable, and returns the key of the first one.
-fn first_certificate(pem: &[u8], field: NamedField, reporter: &mut Reporter<'_>) -> Option<PublicKey> {
+fn first_certificate(
+    pem: &[u8],
+    field: NamedField,
+    reporter: &mut Reporter<'_>,
+) -> Option<PublicKey> {
     if pem == REDACTED.as_bytes() {
         return None;
     }

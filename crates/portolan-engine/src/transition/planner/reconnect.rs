@@ -8,14 +8,18 @@ use portolan_core::{Draining, Name, Snapshot, TypeUrl, View};
 use super::{Permitted, Planner};
 use crate::transition::client_state::ClientState;
 use crate::transition::context::{Context, cluster_type, clusters_of, is_cluster, may_refer};
-use crate::transition::reconnect::initial_versions::InitialVersions;
 use crate::transition::reconnect::clocks::{Clocks, PreviousClocks};
 use crate::transition::reconnect::cluster_stream::ClusterStream;
+use crate::transition::reconnect::initial_versions::InitialVersions;
 use crate::transition::reconnect::routes_first::RoutesFirst;
 
 impl Planner {
     /// Handles the first request for a type.
-    pub(crate) fn add_type(&mut self, client: &dyn ClientState, mut initial_versions: InitialVersions) {
+    pub(crate) fn add_type(
+        &mut self,
+        client: &dyn ClientState,
+        mut initial_versions: InitialVersions,
+    ) {
         let Some(config) = &self.config else {
             return;
         };

@@ -44,7 +44,9 @@ pub(in crate::transition) fn reconstruct(
     // These claims describe a whole set.
     let is_named_referrer = cx.is_referrer(client.resource_type()) && !client.is_wildcard();
     match initial_versions {
-        InitialVersions::Applied(version, rejected) => return known.applied_clusters(version, rejected),
+        InitialVersions::Applied(version, rejected) => {
+            return known.applied_clusters(version, rejected);
+        }
         InitialVersions::Version(version) if is_cluster(client.resource_type()) => {
             return known.clusters(version);
         }

@@ -15,9 +15,9 @@ use portolan_core::{
 };
 
 use crate::client::{Delivered, NackedBatches, ResponseNames};
-use crate::subscription::Subscription;
-use crate::transition::{InitialVersions, ClientState, Planner, Status};
 use crate::config::Scope;
+use crate::subscription::Subscription;
+use crate::transition::{ClientState, InitialVersions, Planner, Status};
 use crate::{Event, Nonce, SessionConfig, Variant};
 
 /// Resources are words such as `r1>c1`: a name, and the names that it refers to. The first letter of a name is its type.

@@ -10,8 +10,8 @@ use portolan_core::well_known::{CLUSTER, ROUTE};
 use portolan_core::{Publication, TypeUrl, View};
 
 use super::bed::{Words, snapshot};
-use crate::message::DeltaRequest;
 use crate::config::Scope;
+use crate::message::DeltaRequest;
 use crate::session::Session;
 use crate::{Event, SessionConfig, Variant};
 

@@ -125,7 +125,9 @@ impl Compiled {
                         _ => &[1],
                     });
                 }
-                PatchContent::Wrapper(_) | PatchContent::Duration => delimit(field.number, start, out),
+                PatchContent::Wrapper(_) | PatchContent::Duration => {
+                    delimit(field.number, start, out)
+                }
                 PatchContent::Message(inner) => {
                     inner.encode_sample(out);
                     delimit(field.number, start, out);

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use portolan_core::Snapshot;
 use portolan_core::internal::lock;
-use portolan_engine::internal::Arrival;
 use portolan_engine::Holdings;
+use portolan_engine::internal::Arrival;
 use tokio::sync::oneshot;
 
 /// The number of unanswered inspections of a stream. Its task can be busy.

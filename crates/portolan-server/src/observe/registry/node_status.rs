@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::internal::{StreamKind, MissingResource, MissingSecret, WaitingHost};
+use portolan_core::internal::{MissingResource, MissingSecret, StreamKind, WaitingHost};
 use portolan_core::{Generation, Node, Settlement, TypeUrl};
 
 use super::{Index, Slot, StreamProgress, TypeStatus};
@@ -107,14 +107,15 @@ impl StreamStatus {
         let mut progress = slot.progress().clone();
         let idle_progress = slot.info.idle_progress();
         let settled = idle_progress.and_then(|idle_progress| idle_progress.settled());
-        let group_settlement = if idle_progress.is_some_and(|idle_progress| idle_progress.is_of_part()) {
-            settled.map(|(_, settlement)| settlement)
-        } else {
-            if let Some((since, reaching)) = settled {
-                progress.skip_to(since, reaching.generation());
-            }
-            progress.settlement
-        };
+        let group_settlement =
+            if idle_progress.is_some_and(|idle_progress| idle_progress.is_of_part()) {
+                settled.map(|(_, settlement)| settlement)
+            } else {
+                if let Some((since, reaching)) = settled {
+                    progress.skip_to(since, reaching.generation());
+                }
+                progress.settlement
+            };
         Self {
             info: slot.info.clone(),
             connected: slot.connected,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::well_known::SECRET;
 use portolan_core::internal::{Blame, DeliveryRecord, MissingResource, MissingSecret, WaitingHost};
+use portolan_core::well_known::SECRET;
 use portolan_core::{RejectedResource, Settlement, Snapshot, TurnEnd, TypeUrl};
 
 use super::secret_files::names_files;

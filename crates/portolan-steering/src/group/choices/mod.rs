@@ -52,7 +52,11 @@ impl SnapshotChoice {
 }
 
 /// The choice for a stream, which is a probe during a search. `None` if the stream must wait.
-pub(crate) fn choose_snapshot(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<SnapshotChoice> {
+pub(crate) fn choose_snapshot(
+    state: &mut GroupState,
+    arrivals: &mut Arrivals,
+    id: u64,
+) -> Option<SnapshotChoice> {
     let choice = choose_without_probe(state, arrivals, id)?;
     if let SnapshotChoice::Whole(assigned) = &choice
         && let Some(probing) = &mut state.streams.get_mut(id)?.probing
@@ -75,7 +79,11 @@ pub(crate) fn assigned_variant(
     }
 }
 
-fn choose_without_probe(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<SnapshotChoice> {
+fn choose_without_probe(
+    state: &mut GroupState,
+    arrivals: &mut Arrivals,
+    id: u64,
+) -> Option<SnapshotChoice> {
     let stream = state.streams.get(id)?;
     let is_resumed = stream.is_resumed;
     if let Some(rolled_back) = second_try::config_to_search(state, stream)
@@ -107,7 +115,11 @@ fn choose_without_probe(state: &mut GroupState, arrivals: &mut Arrivals, id: u64
 }
 
 /// The choice before the first model of this process.
-fn choose_from_disk(state: &mut GroupState, arrivals: &mut Arrivals, id: u64) -> Option<SnapshotChoice> {
+fn choose_from_disk(
+    state: &mut GroupState,
+    arrivals: &mut Arrivals,
+    id: u64,
+) -> Option<SnapshotChoice> {
     let stream = state.streams.get(id)?;
     let is_resumed = stream.is_resumed;
     if !state.is_commanded {

@@ -4,8 +4,8 @@
 //! model. So all streams load after a change of either. Between such changes, the cache alone wakes the streams that have its
 //! snapshot.
 
-use portolan_core::internal::ValueId;
 use portolan_core::Snapshot;
+use portolan_core::internal::ValueId;
 
 use crate::configuration::ConfigId;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use portolan_core::internal::fnv64;
 use portolan_core::well_known::{EXTENSION_CONFIG, FILTER_CHAIN, ROUTE, SCOPED_ROUTE, SECRET};
 use portolan_core::{Name, Resource, TypeUrl};
-use portolan_engine::internal::Response;
 use portolan_engine::Variant;
+use portolan_engine::internal::Response;
 
 use super::EnvoyMux;
 use crate::client::validator::Validator;

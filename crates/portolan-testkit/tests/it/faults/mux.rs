@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portolan_cache::internal::Step;
-use portolan_cache::{LinearCache, LinearCacheWriter, MuxCache, OnDemandCache, Resolution, SnapshotCache};
+use portolan_cache::{
+    LinearCache, LinearCacheWriter, MuxCache, OnDemandCache, Resolution, SnapshotCache,
+};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{
     Announced, Node, NodeId, Peer, Publication, ResourceError, ResourceTypes, Snapshot, Source,
     TypeUrl, View,
 };
-use portolan_engine::internal::{Fetch, Response, Scope, SotwRequest};
 use portolan_engine::SessionConfig;
+use portolan_engine::internal::{Fetch, Response, Scope, SotwRequest};
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{Pair, PlainClient, Setup, fixture};
 

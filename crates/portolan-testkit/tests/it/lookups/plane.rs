@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use portolan_cache::internal::{Step, Ticket};
-use portolan_cache::{OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, OnDemandLimits, Resolution, Resolutions, SnapshotCache};
+use portolan_cache::{
+    OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, OnDemandLimits, Resolution,
+    Resolutions, SnapshotCache,
+};
 use portolan_core::node_hash::Constant;
 use portolan_core::well_known::{LISTENER, VIRTUAL_HOST};
 use portolan_core::{Name, Resource, Snapshot};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::{lock, Blame};
+use portolan_core::internal::{Blame, lock};
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_core::{Name, Node, Publication, Resource, Snapshot, TurnEnd, TypeUrl, Version, View};
 use portolan_engine::internal::{DeltaRequest, Request, Response, Scope, Session, SotwRequest};

@@ -136,12 +136,14 @@ fn an_error_that_names_no_resource_is_late_only_from_envoy() {
             .iter()
             .any(|event| matches!(event, Event::Acked { .. }));
         assert_eq!(has_ack, is_late, "{events:?}");
-        assert_matches!(events.last(),
-                Some(Event::Settled {
-                    rejecting: true,
-                    ..
-                }),
-            "{events:?}");
+        assert_matches!(
+            events.last(),
+            Some(Event::Settled {
+                rejecting: true,
+                ..
+            }),
+            "{events:?}"
+        );
     }
 }
 

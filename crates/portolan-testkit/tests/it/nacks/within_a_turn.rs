@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::{lock, Blame};
+use portolan_core::internal::{Blame, lock};
 use portolan_core::well_known::{ROUTE, SECRET};
 use portolan_core::{Name, Node, Publication, Snapshot, TurnEnd, TypeUrl, View};
 use portolan_engine::internal::{Response, Scope, Session, SotwRequest};

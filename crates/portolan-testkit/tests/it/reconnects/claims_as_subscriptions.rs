@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use portolan_cache::internal::Step;
-use portolan_cache::{OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions, SnapshotCache};
+use portolan_cache::{
+    OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions, SnapshotCache,
+};
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Name, Node, NodeId, Snapshot, TypeUrl};
 use portolan_engine::{ClientFeatures, Event, Limits, ProtocolError};

@@ -2,8 +2,8 @@
 //! unanswered response.
 
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_engine::internal::{Response, UnackedResources};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Response, UnackedResources};
 use portolan_testkit::{Client, Pair, PlainClient, TestSource, fixture};
 
 /// A client that ACKed version 1 of cluster `a`, and has not answered version 2.

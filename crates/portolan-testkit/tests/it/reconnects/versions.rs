@@ -272,12 +272,14 @@ fn too_many_initial_versions_end_the_stream() {
     pair.client
         .resume(&CLUSTER, [], [("a", "1"), ("b", "1"), ("c", "1")]);
     pair.drive();
-    assert_matches!(pair.error(),
+    assert_matches!(
+        pair.error(),
         Some(ProtocolError::TooManyNames {
             field: "initial_resource_versions",
             max: 2,
             ..
-        }));
+        })
+    );
 }
 
 #[test]
@@ -553,6 +555,5 @@ fn a_resumed_delta_client_is_settled_without_an_ack_of_the_empty_response() {
     pair.client.resume(&CLUSTER, [], [("a", "1")]);
     pair.drive();
     let events = pair.take_events();
-    assert_matches!(events.last(), Some(Event::Settled { .. }),
-        "{events:?}");
+    assert_matches!(events.last(), Some(Event::Settled { .. }), "{events:?}");
 }

@@ -417,7 +417,10 @@ impl Stream {
     }
 
     /// The EDS names whose endpoints must follow a response with clusters.
-    fn update_clusters(&mut self, response: &portolan_engine::internal::Response) -> BTreeSet<String> {
+    fn update_clusters(
+        &mut self,
+        response: &portolan_engine::internal::Response,
+    ) -> BTreeSet<String> {
         let mut due = BTreeSet::new();
         for cluster in response.resources.iter() {
             let (name, version) = (cluster.name().to_string(), cluster.version().as_str());

@@ -5,8 +5,8 @@ use portolan_core::TypeUrl;
 use portolan_core::well_known::{
     CLUSTER, ENDPOINT, EXTENSION_CONFIG, LISTENER, SCOPED_ROUTE, SECRET,
 };
-use portolan_engine::internal::SotwRequest;
 use portolan_engine::Variant;
+use portolan_engine::internal::SotwRequest;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Pair, PlainClient, TestSource};
 

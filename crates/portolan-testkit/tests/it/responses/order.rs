@@ -7,8 +7,8 @@ use portolan_core::well_known::{
     VIRTUAL_HOST,
 };
 use portolan_core::{ResourceTypes, TypeUrl};
-use portolan_engine::internal::Scope;
 use portolan_engine::Transitions;
+use portolan_engine::internal::Scope;
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, TestSource, fixture};
 
 fn all(source: &TestSource, revision: u32) {

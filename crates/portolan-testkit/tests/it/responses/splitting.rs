@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SCOPED_ROUTE};
 use portolan_core::{Resource, ResourceBuilder, TypeUrl};
-use portolan_engine::internal::Response;
 use portolan_engine::Event;
+use portolan_engine::internal::Response;
 use portolan_testkit::{Pair, PlainClient, Setup, TestSource, fixture};
 
 /// Too small for a hundred fixtures.

@@ -10,8 +10,8 @@ use std::time::Duration;
 use portolan_core::internal::lock;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan_core::{Name, Selection, TypeUrl};
-use portolan_engine::internal::{Request, Response};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Request, Response};
 use portolan_testkit::{Client, EnvoyClient, GrpcClient, fixture};
 
 use super::kind::Kind;

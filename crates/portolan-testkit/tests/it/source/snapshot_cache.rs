@@ -83,8 +83,10 @@ fn publishing_an_unchanged_snapshot_sends_nothing() {
     pair.client.subscribe(&CLUSTER, []);
     pair.drive();
     pair.skip();
-    assert_matches!(writer.set(&"a".to_owned(), published()),
-        Published::Unchanged(_));
+    assert_matches!(
+        writer.set(&"a".to_owned(), published()),
+        Published::Unchanged(_)
+    );
     pair.drive();
     pair.expect_quiet();
 }

@@ -47,10 +47,12 @@ fn names_are_counted_over_all_types() {
         assert_eq!(pair.session().unwrap().subscribed_names(), 4);
         pair.client.subscribe(&CLUSTER, ["e"]);
         pair.drive();
-        assert_matches!(pair.error(),
-                Some(ProtocolError::TooManyNames { max: 4, .. }),
+        assert_matches!(
+            pair.error(),
+            Some(ProtocolError::TooManyNames { max: 4, .. }),
             "{:?}",
-            pair.error());
+            pair.error()
+        );
     }
 }
 
@@ -152,8 +154,7 @@ fn unsubscribed_names_count_until_they_are_answered() {
         pair.client.unsubscribe(&CLUSTER, [name.as_str()]);
     }
     pair.drive();
-    assert_matches!(pair.error(),
-        Some(ProtocolError::TooManyNames { .. }));
+    assert_matches!(pair.error(), Some(ProtocolError::TooManyNames { .. }));
 }
 
 #[test]
@@ -281,8 +282,7 @@ fn names_that_are_not_utf8_end_the_stream() {
     request.names = bad();
     sotw.client.send(request);
     sotw.drive();
-    assert_matches!(sotw.error(),
-        Some(ProtocolError::InvalidText { .. }));
+    assert_matches!(sotw.error(), Some(ProtocolError::InvalidText { .. }));
 
     for field in 0..4 {
         let mut pair = limited(PlainClient::delta(), Limits::default());
@@ -295,8 +295,11 @@ fn names_that_are_not_utf8_end_the_stream() {
         }
         pair.client.send(request);
         pair.drive();
-        assert_matches!(pair.error(), Some(ProtocolError::InvalidText { .. }),
-            "{field}");
+        assert_matches!(
+            pair.error(),
+            Some(ProtocolError::InvalidText { .. }),
+            "{field}"
+        );
     }
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
 use portolan_core::{Resource, TypeUrl};
-use portolan_engine::internal::Scope;
 use portolan_engine::Variant;
+use portolan_engine::internal::Scope;
 use portolan_testkit::fixture::{self, Fixture};
 use portolan_testkit::{Client, EnvoyMux, Pair, PlainClient, Setup, TestSource};
 

@@ -1,8 +1,8 @@
 //! The reply of one node to the result of a part, after a sequence of events of its stream.
 
 use portolan_analysis::pieces::Piece;
-use portolan_core::well_known::ROUTE;
 use portolan_core::internal::{Blame, DeliveryRecord, WaitingHost};
+use portolan_core::well_known::ROUTE;
 use portolan_core::{RejectedResource, Resource, Snapshot};
 
 use super::*;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use portolan_analysis::pieces::{Piece, PieceChange, Pieces};
-use portolan_core::internal::{lock, NoReferences, ValueId};
+use portolan_core::internal::{NoReferences, ValueId, lock};
 use portolan_core::well_known::{LISTENER, ROUTE};
 use portolan_core::{Generation, Name, Snapshot};
 

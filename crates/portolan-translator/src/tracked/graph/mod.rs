@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, Weak};
 use std::time::Duration;
 
-use portolan_core::internal::{FastHasher, lock, unpoisoned, Pool};
 use portolan_core::SnapshotBuilder;
+use portolan_core::internal::{FastHasher, Pool, lock, unpoisoned};
 
 use self::lagging::LaggingGroups;
 use self::reads::{Expiry, Index, Reads};

@@ -152,6 +152,5 @@ async fn a_validation_ends_at_the_deadline_and_blocks_one_thread() {
         panic!("{result:?}");
     };
     let outcomes: Vec<_> = reports.iter().map(|(_, report)| &report.outcome).collect();
-    assert_matches!(outcomes[..],
-        [Outcome::TimedOut { .. }, Outcome::NotTried]);
+    assert_matches!(outcomes[..], [Outcome::TimedOut { .. }, Outcome::NotTried]);
 }

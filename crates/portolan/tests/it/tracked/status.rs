@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use portolan::core::internal::{Blame, DeliveryRecord};
-use portolan::core::{Delivery, DeliveryOutcome, DeliverySink, RejectedResource, Settlement, Snapshot, TurnEnd, TypeUrl, Version, ViewId};
+use portolan::core::{
+    Delivery, DeliveryOutcome, DeliverySink, RejectedResource, Settlement, Snapshot, TurnEnd,
+    TypeUrl, Version, ViewId,
+};
 use portolan::prelude::*;
 use portolan::tracked::{Tables, Tracked};
 use portolan::translator::internal::{DeliveryTracker, PublishLoop, WatchedGroups};

@@ -134,12 +134,8 @@ impl World {
             self.found(kind, Some(id))
         };
         Ok(
-            portolan_tests::eventually(
-                "a planted fault",
-                std::time::Duration::from_mins(1),
-                found,
-            )
-            .await?,
+            portolan_tests::eventually("a planted fault", std::time::Duration::from_mins(1), found)
+                .await?,
         )
     }
 

@@ -13,6 +13,7 @@ use portolan::cache::{LinearCache, LinearCacheWriter};
 use portolan::core::node_hash::Constant;
 use portolan::core::well_known::ENDPOINT;
 use portolan::prelude::*;
+use portolan::translator::IncrementalTranslator;
 use portolan::types::envoy::config::endpoint::v3::ClusterLoadAssignment;
 use portolan_load::{Sparse, assignment, resource_name};
 use portolan_tests::TestError;

@@ -6,7 +6,9 @@ use portolan::consistency::Checks;
 use portolan::core::well_known::ENDPOINT;
 use portolan::core::{Node, NodeHash, Peer, SnapshotBuilder, StreamError};
 use portolan::translator::internal::{DeliveryTracker, GroupWatch, PublishLoop};
-use portolan::translator::{BoxError, PublishLoopBuilder, PublishReport, Publisher, Translator, WaitReport, WaitScope};
+use portolan::translator::{
+    BoxError, PublishLoopBuilder, PublishReport, Publisher, Translator, WaitReport, WaitScope,
+};
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{Client, Pair, Setup};
 use tokio::task::{JoinHandle, yield_now};

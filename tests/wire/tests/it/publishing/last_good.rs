@@ -83,12 +83,14 @@ async fn a_translator_that_hangs_keeps_the_last_good_snapshot() {
         ..Model::default()
     })
     .await;
-    assert_matches!(report.outcome,
+    assert_matches!(
+        report.outcome,
         Outcome::TimedOut {
             stage: Stage::Translate,
             deadline: DEADLINE,
             ..
-        });
+        }
+    );
     assert_eq!(report.times.translate, DEADLINE);
 }
 

@@ -135,7 +135,12 @@ fn check_lb_policy(config: Body<'_>, place: MessagePath<'_>, faults: &mut Faults
 }
 
 /// gRPC takes the first policy that it has. A `TypedStruct` can name one that the application has registered.
-fn check_balancers(list: Body<'_>, levels_left: usize, place: MessagePath<'_>, faults: &mut Faults) {
+fn check_balancers(
+    list: Body<'_>,
+    levels_left: usize,
+    place: MessagePath<'_>,
+    faults: &mut Faults,
+) {
     let Some(levels_left) = levels_left.checked_sub(1) else {
         return;
     };

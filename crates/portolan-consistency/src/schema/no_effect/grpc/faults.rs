@@ -27,7 +27,12 @@ impl Faults {
     }
 
     /// Adds a field for which gRPC NACKs the resource.
-    pub(super) fn add_unsupported(&mut self, place: MessagePath<'_>, field: NamedField, remedy: &'static str) {
+    pub(super) fn add_unsupported(
+        &mut self,
+        place: MessagePath<'_>,
+        field: NamedField,
+        remedy: &'static str,
+    ) {
         let fault = Fault::new("gRPC does not support this field, and NACKs it", remedy);
         self.add(place, field.0, fault);
     }

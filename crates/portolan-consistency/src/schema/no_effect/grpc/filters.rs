@@ -20,7 +20,12 @@ pub(super) enum Side {
     Server,
 }
 
-pub(super) fn check_filters(config: Body<'_>, side: Side, place: MessagePath<'_>, faults: &mut Faults) {
+pub(super) fn check_filters(
+    config: Body<'_>,
+    side: Side,
+    place: MessagePath<'_>,
+    faults: &mut Faults,
+) {
     if !config.has(manager::FILTERS) {
         let fault = Fault::new(
             "is empty, which gRPC NACKs",
@@ -51,7 +56,7 @@ pub(super) fn check_filters(config: Body<'_>, side: Side, place: MessagePath<'_>
             );
         }
         if filter.number(http_filter::IS_OPTIONAL) == 0
-            && let Some(says) = objection(typed, side)
+            && let Some(says) = unsupported_reason(typed, side)
         {
             let fault = Fault::new(
                 says,
@@ -67,7 +72,12 @@ pub(super) fn check_filters(config: Body<'_>, side: Side, place: MessagePath<'_>
 }
 
 /// gRPC parses the overrides of all filters that it has on either side.
-pub(super) fn check_overrides(owner: Body<'_>, map: NamedField, place: MessagePath<'_>, faults: &mut Faults) {
+pub(super) fn check_overrides(
+    owner: Body<'_>,
+    map: NamedField,
+    place: MessagePath<'_>,
+    faults: &mut Faults,
+) {
     for pair in owner.all(map) {
         let key = cut_chars(pair.text(entry::KEY), MAX_NAME);
         let (typed, is_optional, wrapper_step) = match pair.any(entry::VALUE) {
@@ -105,7 +115,7 @@ pub(super) fn check_overrides(owner: Body<'_>, map: NamedField, place: MessagePa
 }
 
 /// `None` if gRPC has the filter on this side, or if it is of a third party.
-fn objection(typed: Option<(&str, Body<'_>)>, side: Side) -> Option<String> {
+fn unsupported_reason(typed: Option<(&str, Body<'_>)>, side: Side) -> Option<String> {
     let Some(typed) = typed else {
         return Some("has no typed_config, which gRPC NACKs".to_owned());
     };

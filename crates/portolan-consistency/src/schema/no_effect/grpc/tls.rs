@@ -11,7 +11,12 @@ use crate::schema::structure::Body;
 /// grpc-go and grpc-java compare the name, and not only the type.
 const TLS_NAME: &str = "envoy.transport_sockets.tls";
 
-pub(super) fn check_socket(socket: Body<'_>, side: Side, place: MessagePath<'_>, faults: &mut Faults) {
+pub(super) fn check_socket(
+    socket: Body<'_>,
+    side: Side,
+    place: MessagePath<'_>,
+    faults: &mut Faults,
+) {
     let (Side::Client, Some((proxy_socket::TYPE, proxy))) =
         (side, socket.any(transport_socket::CONFIG))
     else {

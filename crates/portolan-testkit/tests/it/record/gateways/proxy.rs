@@ -6,8 +6,8 @@ use std::time::Duration;
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{ENDPOINT, EXTENSION_CONFIG};
 use portolan_core::{Name, Resource, Selection};
-use portolan_engine::internal::{DeltaRequest, Request, Response};
 use portolan_engine::Variant;
+use portolan_engine::internal::{DeltaRequest, Request, Response};
 use portolan_testkit::{Client, EnvoyClient, EnvoyMux};
 
 use super::encoding::Message;

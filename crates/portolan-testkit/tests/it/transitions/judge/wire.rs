@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use portolan_core::well_known::{CLUSTER, LISTENER, SCOPED_ROUTE};
 use portolan_core::{Name, TypeUrl};
-use portolan_engine::internal::{Request, Response};
 use portolan_engine::Variant;
+use portolan_engine::internal::{Request, Response};
 
 use super::probe::Bodies;
 
