@@ -4,10 +4,10 @@ use std::path::Path;
 
 use rusqlite::{Connection, ErrorCode};
 
+use super::damage::{intact_rows, is_damage};
 use super::log::{self, Rows};
 use super::restore::Restoration;
 use super::schema;
-use super::statements::Statements;
 use crate::archive::{ContentId, KnownContents, contents_of};
 
 /// The result of the check.
@@ -94,24 +94,7 @@ fn damaged_group(
     Ok(None)
 }
 
-/// `None` if the rows of the group are damaged.
-pub(super) fn intact_rows(transaction: &Connection, group: &str) -> rusqlite::Result<Option<Rows>> {
-    match log::read(&mut Statements::new(transaction), group) {
-        Err(error) if is_damage(&error) => Ok(None),
-        result => result,
-    }
-}
-
 pub(super) fn has_all_contents(rows: &Rows, is_intact: impl Fn(ContentId) -> bool) -> bool {
     let mut ids = rows.entries.iter().flat_map(|entry| contents_of(entry));
     ids.all(is_intact)
-}
-
-/// Whether the content of the file has caused an error. Other errors, such as a lock or a failed read, may pass, and must cost no data.
-pub(super) fn is_damage(error: &rusqlite::Error) -> bool {
-    // An error without a code concerns the type or the number of values. `Unknown` is the code for a missing table or column.
-    matches!(
-        error.sqlite_error_code(),
-        None | Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown)
-    )
 }

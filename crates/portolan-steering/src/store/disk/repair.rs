@@ -11,7 +11,8 @@ use std::{fs, io};
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::{Connection, TransactionBehavior};
 
-use super::check::{Extent, Problem, has_all_contents, intact_rows, is_damage};
+use super::check::{Extent, Problem, has_all_contents};
+use super::damage::{intact_rows, is_damage};
 use super::files::with_suffix;
 use super::overlay::{self, Stored};
 use super::statements::Statements;

@@ -3,7 +3,7 @@
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Statement};
 
-use super::check::is_damage;
+use super::damage::is_damage;
 use super::overlay::{self, Stored};
 use super::statements::Statements;
 
