@@ -27,6 +27,46 @@ pub fn validities(pem: &[u8]) -> Vec<Validity> {
     blocks.filter_map(|block| validity(&block.der?)).collect()
 }
 
+/// The subject or the issuer of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Party {
+    name: Vec<u8>,
+    /// A new authority often keeps the name of the old one, and differs only in this.
+    key_id: Option<Vec<u8>>,
+}
+
+impl Party {
+    /// Whether nothing tells the two apart. No signature is verified.
+    #[must_use]
+    pub fn may_be(&self, other: &Self) -> bool {
+        let ids = self.key_id.as_ref().zip(other.key_id.as_ref());
+        self.name == other.name && ids.is_none_or(|(own, other)| own == other)
+    }
+}
+
+/// The two parties of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Parties {
+    /// The owner of the certified key.
+    pub subject: Party,
+    /// The authority that has signed the certificate.
+    pub issuer: Party,
+}
+
+/// The parties of each readable PEM certificate, in order. The bytes can be an encoded message with inline certificates.
+#[must_use]
+pub fn parties(bytes: &[u8]) -> Vec<Parties> {
+    let text = String::from_utf8_lossy(bytes);
+    let read = |block: &str| {
+        let (content, _) = block.split_once('-')?;
+        let content: String = content.split_whitespace().collect();
+        parties_of(&BASE64.decode(content).ok()?)
+    };
+    let blocks = text.split("-----BEGIN CERTIFICATE-----").skip(1);
+    blocks.filter_map(read).collect()
+}
+
 /// The text from a line `-----BEGIN LABEL-----` to its end.
 #[derive(Debug)]
 pub(crate) struct Block {
@@ -50,6 +90,8 @@ const ELLIPTIC: &[u8] = &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
 
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
+const SUBJECT_KEY_ID: &[u8] = &[0x55, 0x1d, 0x0e];
+const AUTHORITY_KEY_ID: &[u8] = &[0x55, 0x1d, 0x23];
 
 /// The tags of a DNS name, a URI and an IP address in a `GeneralName`.
 const NAME_TAGS: [u32; 3] = [2, 6, 7];
@@ -212,10 +254,36 @@ fn validity(certificate: &[u8]) -> Option<Validity> {
     })
 }
 
+/// RFC 5280, sections 4.2.1.1 and 4.2.1.2.
+fn parties_of(certificate: &[u8]) -> Option<Parties> {
+    let mut fields = signed_fields(certificate)?;
+    let issuer = fields.nth(2)?;
+    let subject = fields.nth(1)?;
+    let extensions = fields.find(|field| context_tag(*field) == Some(EXTENSIONS_TAG));
+    let subject_key = extensions
+        .and_then(|all| extension_value(all, SUBJECT_KEY_ID))
+        .and_then(|value| elements(value).next());
+    let issuer_key = extensions
+        .and_then(|all| extension_value(all, AUTHORITY_KEY_ID))
+        .and_then(|value| sequence(value)?.find(|field| context_tag(*field) == Some(0)));
+    let party = |name: AnyRef<'_>, key_id: Option<AnyRef<'_>>| Party {
+        name: name.value().to_vec(),
+        key_id: key_id.map(|id| id.value().to_vec()),
+    };
+    Some(Parties {
+        subject: party(subject, subject_key),
+        issuer: party(issuer, issuer_key),
+    })
+}
+
+fn extension_value<'a>(extensions: AnyRef<'a>, id: &[u8]) -> Option<&'a [u8]> {
+    let extension = sequence(extensions.value())?.find(|own| has_id(*own, id))?;
+    Some(elements(extension.value()).last()?.value())
+}
+
 /// RFC 5280, section 4.2.1.6.
 fn alternative_names(extensions: AnyRef<'_>) -> Option<impl Iterator<Item = AnyRef<'_>>> {
-    let extension = sequence(extensions.value())?.find(|own| has_id(*own, ALTERNATIVE_NAMES))?;
-    sequence(elements(extension.value()).last()?.value())
+    sequence(extension_value(extensions, ALTERNATIVE_NAMES)?)
 }
 
 /// Whether an attribute or an extension starts with this object identifier.

@@ -217,7 +217,7 @@ export function endpoints({ frozen, reason, withheld, withheld_count }) {
   if (frozen === null) return null;
   // `portolan serve` gives this reason while a file does not parse.
   const certificatesPass = reason.includes("only renewed certificates from the other files pass");
-  if (frozen && certificatesPass) return h("strong", "Endpoints are frozen too. ");
+  if (frozen && certificatesPass) return h("strong", "Endpoints and trust bundles are frozen too. ");
   if (frozen) return h("strong", "Endpoints and secrets are frozen too. ");
   if (withheld_count === 0) return "Endpoints and secrets still follow the model. ";
   const names = [...withheld, ...(withheld_count > withheld.length ? ["…"] : [])].join(", ");

@@ -8,6 +8,7 @@ use portolan::translator::PastDenial;
 use portolan::translator::internal::DeniedResources;
 
 use super::files::Files;
+use super::rotation::untrusted_certificates;
 use super::{Group, GroupVerdict, is_error};
 
 /// The clause in the reason of a partial denial. `portolan status` and the fleet page then do not call secrets frozen.
@@ -33,7 +34,7 @@ impl Group {
         {
             DeniedResources::complete(self.snapshot.clone())
         } else {
-            DeniedResources::partial(self.known_secrets(shared))
+            DeniedResources::partial(self.known_secrets(shared), untrusted_certificates)
         };
         let past = self.last_served.as_mut().and_then(|served| {
             let references = EnvoyReferences::default();

@@ -335,7 +335,7 @@ fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
         lines.add(format_args!("  {}{separator}{}", other.name, other.reason));
     }
     if problem.frozen == Some(true) && problem.reason.contains(ONLY_CERTIFICATES_PASS) {
-        lines.add("  Endpoints are frozen too.");
+        lines.add("  Endpoints and trust bundles are frozen too.");
     } else if problem.frozen == Some(true) {
         lines.add("  Endpoints and secrets are frozen too.");
     } else if problem.withheld_count > 0 {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, ENDPOINT, ROUTE, SECRET};
-use portolan_harness::{Delta, Identity};
+use portolan_harness::{Authority, Delta, Identity};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -55,7 +55,10 @@ fn invalid_routes() -> Value {
 }
 
 fn certificate(name: &str) -> Value {
-    let identity = Identity::localhost();
+    certificate_of(name, &Identity::localhost())
+}
+
+fn certificate_of(name: &str, identity: &Identity) -> Value {
     let certificate = json!({
         "certificate_chain": {"inline_string": identity.chain()},
         "private_key": {"inline_string": identity.key()},
@@ -64,7 +67,11 @@ fn certificate(name: &str) -> Value {
 }
 
 fn authority() -> Value {
-    let context = json!({"trusted_ca": {"inline_string": Identity::localhost().chain()}});
+    bundle(Identity::localhost().chain())
+}
+
+fn bundle(pem: &str) -> Value {
+    let context = json!({"trusted_ca": {"inline_string": pem}});
     json!({"@type": SECRET.as_str(), "name": "ca", "validation_context": context})
 }
 
@@ -149,11 +156,51 @@ async fn only_the_groups_own_valid_certificates_pass_a_file_that_does_not_parse(
     put(path, "secrets.json", &renewed);
     assert_eq!(client.accept_names().await, ["site"]);
     let (_, status) = eventually(&url, &["status"], "only renewed certificates");
-    assert!(status.contains("Endpoints are frozen too."), "{status}");
+    assert!(
+        status.contains("Endpoints and trust bundles are frozen too."),
+        "{status}"
+    );
     assert_eq!(
         subscriber(&server, "edge", &ENDPOINT, &SERVICES).await.1,
         endpoints
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_of_a_new_authority_waits_for_its_frozen_trust_bundle() {
+    // All authorities have the same name.
+    let [old, new, public, other_public] = std::array::from_fn(|_| Authority::default());
+    let issued = |name: &str, by: &Authority| certificate_of(name, &by.issue(&["localhost"]));
+    let secrets = |roots: &str, [mesh, renewed, site]: [&Authority; 3]| {
+        json!([
+            bundle(roots),
+            issued("mesh", mesh),
+            issued("renewed", renewed),
+            issued("site", site)
+        ])
+    };
+    let directory = gateway("routes.json");
+    let path = directory.path();
+    let first = secrets(&old.pem(), [&old, &old, &public]);
+    put(path, "secrets.json", &first);
+    let (server, url) = serve(path, &[]);
+    let names = ["ca", "mesh", "renewed", "site"];
+    let (mut client, _) = subscriber(&server, "edge", &SECRET, &names).await;
+    fs::write(path.join("other.json"), "{ nope").unwrap();
+    eventually(&url, &["status"], "only renewed certificates");
+
+    // No bundle has the authority of the site, so its issuer may change.
+    let without_root = secrets(&old.pem(), [&new, &old, &other_public]);
+    put(path, "secrets.json", &without_root);
+    assert_eq!(client.accept_names().await, ["renewed", "site"]);
+
+    let both = [old.pem(), new.pem()].concat();
+    let with_root = secrets(&both, [&new, &old, &other_public]);
+    put(path, "secrets.json", &with_root);
+    assert_eq!(client.accept_names().await, ["renewed", "site"]);
+
+    fs::remove_file(path.join("other.json")).unwrap();
+    assert_eq!(client.accept_names().await, ["ca", "mesh"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,6 +3,7 @@
 //! Such a source keeps the last good resources of each group, and updates them with [`DeniedResources::pass`]. If only the cache has
 //! a group's resources, as after a restart with a store, its translator returns a [`SourceDenial`] and the loop does the same.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use portolan_analysis::pieces::ReadMode;
@@ -23,11 +24,15 @@ const REPORTED_NAMES: usize = 16;
 /// The resources with errors in a snapshot, by type and name.
 type Invalid = Vec<(TypeUrl, Name)>;
 
+/// Takes the served snapshot and the next one. Returns the next certificates that peers may refuse with the served trust bundles.
+type FindUntrusted = fn(&Snapshot, &Snapshot) -> BTreeSet<Name>;
+
 /// The newest resources of a group, which their source has denied.
 #[derive(Clone, Debug)]
 pub struct DeniedResources {
     next: Snapshot,
-    is_complete: bool,
+    /// `None` if the resources are complete.
+    find_untrusted: Option<FindUntrusted>,
 }
 
 impl DeniedResources {
@@ -36,23 +41,24 @@ impl DeniedResources {
     pub fn complete(next: Snapshot) -> Self {
         Self {
             next,
-            is_complete: true,
+            find_untrusted: None,
         }
     }
 
     /// Only some of the resources. An unknown one may restrict new endpoints or authorities, so only certificates pass.
+    /// Those that `find_untrusted` returns for the served snapshot and `next` wait for their trust bundles.
     #[must_use]
-    pub fn partial(next: Snapshot) -> Self {
+    pub fn partial(next: Snapshot, find_untrusted: FindUntrusted) -> Self {
         Self {
             next,
-            is_complete: false,
+            find_untrusted: Some(find_untrusted),
         }
     }
 
     /// Whether endpoints can pass.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.is_complete
+        self.find_untrusted.is_none()
     }
 
     /// Adds the changes that pass to `served`. The result has none of the errors that `find_invalid` returns. Reports the
@@ -75,19 +81,21 @@ impl DeniedResources {
             *served = selection.snapshot();
         }
         let report = selection.report(Vec::new(), REPORTED_NAMES);
-        self.is_complete.then_some(report)
+        self.is_complete().then_some(report)
     }
 
     /// The snapshot from which endpoints and secrets are selected for `served`.
     pub(crate) fn proposed(&self, served: &Snapshot) -> Snapshot {
-        if self.is_complete {
+        let Some(find_untrusted) = self.find_untrusted else {
             return self.next.clone();
-        }
+        };
+        let untrusted = find_untrusted(served, &self.next);
         let mut renewed = served.edit();
         let secrets = self.next.set(&SECRET).into_iter();
         for secret in secrets.flat_map(ResourceSet::iter) {
             let held = served.lookup(&SECRET, secret.name()).present();
-            if is_certificate(secret) && held.is_none_or(is_certificate) {
+            let is_trusted = !untrusted.contains(secret.name());
+            if is_certificate(secret) && held.is_none_or(is_certificate) && is_trusted {
                 renewed.put_entry(secret.clone());
             }
         }

@@ -175,7 +175,9 @@ impl Authority {
     /// A certificate with exactly these names: IP addresses, URIs or DNS names.
     #[must_use]
     pub fn issue(&self, names: &[&str]) -> Identity {
-        self.issue_with(&named(names))
+        let mut params = named(names);
+        params.use_authority_key_identifier_extension = true;
+        self.issue_with(&params)
     }
 
     /// A certificate with any fields.
