@@ -2,6 +2,7 @@
 //!
 //! Until its connection manager is known, a [`remote_range`](super::remote_range) is a *pair* of `direct_remote_ip` and `remote_ip`. The
 //! checks in `portolan-consistency` recognize that pair, and the doubled `remote_ip` of a [`forwarded_range`](super::forwarded_range).
+//! A pair that matches either address doubles its `remote_ip` too.
 
 use portolan_core::internal::field_numbers::http_rbac;
 use portolan_core::internal::protobuf;
@@ -97,7 +98,7 @@ pub(super) fn resolve_policy(policy: &mut Policy, address: AddressOf) {
 fn resolve(principal: &mut Principal, address: AddressOf, refuses: bool) {
     if let Some(range) = range_of_pair(principal) {
         principal.identifier = Some(match address {
-            AddressOf::Unknown if refuses => Identifier::OrIds(pair(range)),
+            AddressOf::Unknown if refuses => Identifier::OrIds(marked_pair(range)),
             AddressOf::Unknown => Identifier::AndIds(pair(range)),
             AddressOf::Connection => Identifier::DirectRemoteIp(range),
             AddressOf::Client | AddressOf::ClientInsteadOfConnection => Identifier::RemoteIp(range),
@@ -127,7 +128,16 @@ pub(super) fn pair(range: CidrRange) -> Set {
     ])
 }
 
-pub(super) fn set_of(identifiers: [Identifier; 2]) -> Set {
+/// The repetition tells this set from a handwritten ban of both addresses, which is correct behind a load balancer too.
+pub(super) fn marked_pair(range: CidrRange) -> Set {
+    set_of([
+        Identifier::DirectRemoteIp(range.clone()),
+        Identifier::RemoteIp(range.clone()),
+        Identifier::RemoteIp(range),
+    ])
+}
+
+pub(super) fn set_of<const N: usize>(identifiers: [Identifier; N]) -> Set {
     let principal = |identifier| Principal {
         identifier: Some(identifier),
     };
@@ -137,12 +147,16 @@ pub(super) fn set_of(identifiers: [Identifier; 2]) -> Set {
 }
 
 fn range_of_pair(principal: &Principal) -> Option<CidrRange> {
-    if let Some(Identifier::AndIds(set) | Identifier::OrIds(set)) = &principal.identifier
-        && let [connection, client] = &set.ids[..]
-        && let Some(Identifier::DirectRemoteIp(range)) = &connection.identifier
-        && matches!(&client.identifier, Some(Identifier::RemoteIp(same)) if same == range)
-    {
-        return Some(range.clone());
-    }
-    None
+    let identifier = principal.identifier.as_ref()?;
+    let (Identifier::AndIds(set) | Identifier::OrIds(set)) = identifier else {
+        return None;
+    };
+    let Some(Identifier::DirectRemoteIp(range)) = &set.ids.first()?.identifier else {
+        return None;
+    };
+    let expected = match identifier {
+        Identifier::OrIds(_) => marked_pair(range.clone()),
+        _ => pair(range.clone()),
+    };
+    (*set == expected).then(|| range.clone())
 }

@@ -196,6 +196,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::build::address_rules::marked_pair;
     use crate::build::all_setters::*;
     use crate::build::{
         global_rate_limit, http_connection_manager, http_filter_chain, prefix_route,
@@ -260,9 +261,18 @@ mod tests {
     }
 
     #[test]
+    fn a_handwritten_choice_of_both_addresses_stays_as_it_is() {
+        let either = principal(Identifier::OrIds(pair(cidr([192, 0, 2, 0].into(), 24))));
+        assert_eq!(principal_in(&allowing(either.clone())), either);
+    }
+
+    #[test]
     fn an_override_admits_by_both_addresses_and_refuses_by_either() {
         let not = |id: Principal| principal(Identifier::NotId(id.into()));
-        let either = principal(Identifier::OrIds(pair(cidr([192, 0, 2, 0].into(), 24))));
+        let either = principal(Identifier::OrIds(marked_pair(cidr(
+            [192, 0, 2, 0].into(),
+            24,
+        ))));
         for (action, written, expected) in [
             (rbac::Action::Allow, office(), office()),
             (rbac::Action::Allow, not(office()), not(either.clone())),

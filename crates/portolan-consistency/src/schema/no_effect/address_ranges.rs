@@ -92,9 +92,13 @@ impl RuleRange {
         let mut ids = set
             .or_else(|| rule.message(principal::ANY))?
             .all(principals::IDS);
-        let (Some(first), Some(second), None) = (ids.next(), ids.next(), ids.next()) else {
+        let first = ids.next()?;
+        let second = ids.next()?;
+        // The builders repeat the second entry of an `or` set. Without that mark, the user means both addresses.
+        let has_mark = !is_either || ids.next()?.as_bytes() == second.as_bytes();
+        if !has_mark || ids.next().is_some() {
             return None;
-        };
+        }
         let range = second.message(principal::REMOTE_IP)?.as_bytes();
         let first_has = |field| first.message(field).map(Body::as_bytes) == Some(range);
         let form = if first_has(principal::DIRECT_IP) {

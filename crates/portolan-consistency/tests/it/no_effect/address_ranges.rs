@@ -10,6 +10,7 @@ use portolan_resources::{TypedResource as _, build};
 use portolan_types::Any;
 use portolan_types::envoy::config::core::v3::{ExtensionConfigSource, TypedExtensionConfig};
 use portolan_types::envoy::config::listener::v3::{Filter, Listener, filter};
+use portolan_types::envoy::config::rbac::v3::principal::Identifier;
 use portolan_types::envoy::config::rbac::v3::rbac::Action;
 use portolan_types::envoy::config::rbac::v3::{Policy, Principal};
 use portolan_types::envoy::extensions::filters::http::rbac::v3::{Rbac, RbacPerRoute};
@@ -99,6 +100,21 @@ fn a_range_in_an_override_must_fit_its_listener() {
                 .map(|listener| severity([listener, routes.clone()]));
             assert_eq!(found, expected, "{action:?}");
         }
+    }
+}
+
+#[test]
+fn a_handwritten_ban_of_either_address_fits_each_listener() {
+    let Some(Identifier::AndIds(both)) = remote().identifier else {
+        panic!("a remote_range is a pair");
+    };
+    let either = Principal {
+        identifier: Some(Identifier::OrIds(both)),
+    };
+    let ban = rules(Action::Deny, either);
+    let routes = overriding(ban.clone());
+    for listener in listeners(&manager(&ban)) {
+        assert_eq!(severity([listener, routes.clone()]), None);
     }
 }
 
