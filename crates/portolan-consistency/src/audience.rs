@@ -14,6 +14,10 @@ const PATH_TO_API_TYPE: [u32; 3] = [
 const MANAGER: &str =
     "/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
 
+/// The remedy of a balancing policy that is gRPC's default, and that Envoy rejects.
+#[cfg(feature = "schema")]
+pub(crate) const GRPC_POLICY: &str = "use that policy if Envoy reads this cluster; gRPC accepts others, and so do the checks in a group that has only gRPC listeners";
+
 /// The clients that read a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};
-use portolan_core::{Name, Reference, Resource, Snapshot, TypeUrl};
+use portolan_core::{Name, Reference, Resource, ResourceSet, Snapshot, TypeUrl};
 
 use crate::Checks;
 use crate::audience::{Audience, is_grpc_listener};
@@ -23,6 +23,10 @@ type ReferencesByTarget = BTreeMap<(TypeUrl, Name), Reference>;
 pub(crate) struct GrpcOnly {
     grpc_listeners: usize,
     is_grpc_only: bool,
+    /// Whether the group has no listener and gets none from elsewhere, so that nothing shows which clients read it.
+    has_unknown_clients: bool,
+    /// Whether a verdict has depended on `has_unknown_clients`.
+    has_met_grpc_policy: bool,
     /// The resources whose current version has referred to a missing one. Those for gRPC have the references that it reads.
     with_missing: BTreeMap<(TypeUrl, Name), Option<ReferencesByTarget>>,
 }
@@ -43,18 +47,27 @@ impl GrpcOnly {
                     .remove(&(change.type_url.clone(), change.name.clone()));
             }
         }
-        let is_grpc_only = self.grpc_listeners > 0
-            && next
-                .set(&LISTENER)
-                .is_some_and(|all| all.len() == self.grpc_listeners)
-            && !checks.has_external(&LISTENER)
-            && !checks.has_further_listeners;
-        if is_grpc_only != self.is_grpc_only {
-            self.is_grpc_only = is_grpc_only;
+        let listeners = next.set(&LISTENER).map_or(0, ResourceSet::len);
+        let has_other_listeners = listeners != self.grpc_listeners
+            || checks.has_external(&LISTENER)
+            || checks.has_further_listeners;
+        let is_grpc_only = listeners > 0 && !has_other_listeners;
+        let has_unknown_clients = listeners == 0 && !has_other_listeners;
+        let changes_verdicts = is_grpc_only != self.is_grpc_only
+            || (self.has_met_grpc_policy && has_unknown_clients != self.has_unknown_clients);
+        self.is_grpc_only = is_grpc_only;
+        self.has_unknown_clients = has_unknown_clients;
+        if changes_verdicts {
             let outdated = self.outdated(&changes, next, checks);
             changes.extend(outdated);
         }
         changes
+    }
+
+    /// Notes a balancing policy that only gRPC accepts. Returns whether gRPC may be its only reader, as in a file of shared clusters.
+    pub(crate) fn tolerates_grpc_policy(&mut self) -> bool {
+        self.has_met_grpc_policy = true;
+        self.has_unknown_clients
     }
 
     pub(crate) fn audience_of(&self, resource: &Resource) -> Audience {

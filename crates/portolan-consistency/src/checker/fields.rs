@@ -3,7 +3,7 @@
 use portolan_core::Resource;
 
 use super::{Checker, key};
-use crate::audience::Audience;
+use crate::audience::{Audience, GRPC_POLICY};
 use crate::finding::FindingKey;
 use crate::schema::{Rule, Validator};
 use crate::way_out::is_about_regex_size;
@@ -37,8 +37,11 @@ impl Checker {
             resource.set_valid_for(mark.number(audience));
         }
         for (nth, violation) in violations.into_iter().enumerate() {
+            let is_grpc_policy = violation.remedy() == Some(GRPC_POLICY);
+            let is_warning = violation.is_warning()
+                || (is_grpc_policy && self.grpc_only.tolerates_grpc_policy());
             let (kind, severity) = match violation.rule() {
-                _ if violation.is_warning() => (FindingKind::Structure, Severity::Warning),
+                _ if is_warning => (FindingKind::Structure, Severity::Warning),
                 Rule::Structure => (FindingKind::Structure, Severity::Error),
                 Rule::GrpcStructure => (FindingKind::Structure, Severity::Warning),
                 _ => (FindingKind::Schema, Severity::Error),
@@ -48,7 +51,7 @@ impl Checker {
                 .unwrap_or_else(|| self.checks.policy_of(kind, severity));
             // The proxies may accept the resource, so no policy denies it.
             let policy = match policy {
-                Policy::Deny if violation.is_warning() => Policy::Warn,
+                Policy::Deny if is_warning => Policy::Warn,
                 policy => policy,
             };
             // An exception for the syntax of one expression must not lift the size limit of all.

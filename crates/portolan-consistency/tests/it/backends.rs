@@ -1,7 +1,9 @@
 //! Conflicts between the settings for backends. The `verdicts` gate confirms the rules with a real Envoy.
 
+use std::sync::Arc;
+
 use portolan_consistency::schema::{RegexLimit, Rule, Validator};
-use portolan_consistency::{Checks, FindingKind};
+use portolan_consistency::{Checker, Checks, Finding, FindingKind, Report, Severity};
 use portolan_core::Resource;
 use portolan_core::well_known::{CLUSTER, LISTENER, ROUTE};
 use portolan_resources::{TypedResource as _, build};
@@ -128,6 +130,37 @@ fn the_values_of_the_chosen_typed_policy_are_checked() {
         policies(ROUND_ROBIN)
     );
     assert_cluster(&typed(&by_locality), "must be ClientSideWeightedRoundRobin");
+}
+
+#[test]
+fn a_policy_for_grpc_only_warns_while_no_listener_shows_an_envoy() {
+    let by_locality = format!(
+        "wrr_locality.v3.WrrLocality] {{ endpoint_picking_policy {{ {} }} }}",
+        policies(ROUND_ROBIN)
+    );
+    let cluster = resource(&CLUSTER, "web", &typed(&by_locality));
+    let listener = build::http_listener("in", ([0, 0, 0, 0], 80).into(), "r");
+    let alone = snapshot([cluster.clone()]);
+    let with_envoy = snapshot([cluster, listener.to_resource().build().unwrap()]);
+    let severity = |report: &Report| {
+        let mut findings = report.findings().iter();
+        let found = findings.find(|own| own.path().ends_with("endpoint_picking_policy"));
+        found.map(Finding::severity)
+    };
+
+    let mut checker = Checker::new(Arc::new(Checks::default()));
+    for (resources, expected) in [
+        (&alone, Severity::Warning),
+        (&with_envoy, Severity::Error),
+        (&alone, Severity::Warning),
+    ] {
+        assert_eq!(severity(&checker.check(resources)), Some(expected));
+    }
+    let with_bootstrap = Checks::default().with_external(LISTENER, ["static"]);
+    assert_eq!(
+        severity(&with_bootstrap.check(&alone)),
+        Some(Severity::Error)
+    );
 }
 
 #[test]

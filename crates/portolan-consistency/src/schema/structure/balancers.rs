@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::body::{Body, NamedField};
 use super::clusters::{CLUSTER_TYPE, DISCOVERY_TYPE, ORIGINAL_DST, STRICT_DNS, TYPE_CONFIG};
 use super::reporter::Reporter;
+use crate::audience::GRPC_POLICY;
 
 pub(super) const SELECTOR: &str = "envoy.config.cluster.v3.Cluster.LbSubsetConfig.LbSubsetSelector";
 pub(super) const TYPED_SELECTOR: &str =
@@ -289,7 +290,7 @@ fn typed_policy(policies: Body<'_>, reporter: &mut Reporter<'_>) {
                 reporter.envoy(
                     format!("{path}.{}", PICKING_POLICY.0),
                     "must be ClientSideWeightedRoundRobin for Envoy",
-                    "use that policy; only gRPC accepts others here",
+                    GRPC_POLICY,
                 );
             }
         }
