@@ -1,17 +1,21 @@
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::{Duration, SystemTime};
 
 use portolan_core::internal::{NodeStreams, StreamKind, lock};
-use portolan_core::well_known::{ENDPOINT, SECRET};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, SECRET};
 use portolan_core::{Node, TypeUrl};
 use portolan_engine::internal::Arrival;
 
 use super::StreamProgress;
 use super::commands::{Commands, Inspection, Mailbox};
 use crate::StreamInfo;
+
+/// The number of [root streams](Slot::is_root) whose proxies share their arrivals. A hot restart has up to four.
+const MAX_ROOT_STREAMS: usize = 8;
 
 /// The records of all streams by node id. An ADS stream that is alone locks it only when it opens or closes.
 #[derive(Debug, Default)]
@@ -78,6 +82,16 @@ impl Slot {
         }
     }
 
+    /// Whether a proxy has only one stream of this kind. It can have one for each resource of the other types.
+    fn is_root(&self) -> bool {
+        let url = self.only_type();
+        url.is_none_or(|url| *url == CLUSTER || *url == LISTENER)
+    }
+
+    fn address(&self) -> Option<SocketAddr> {
+        self.info.peer().address()
+    }
+
     pub(super) fn take_commands(&self) -> Option<Commands> {
         self.mailbox.take()
     }
@@ -124,7 +138,7 @@ impl Index {
         if !from.has_siblings.load(Ordering::Relaxed) {
             return;
         }
-        for slot in self.of_node(from.node.id()) {
+        for slot in self.of_same_proxy(from) {
             // A node can have a stream for each assignment and secret, and none of these refers to a cluster or a secret.
             let may_need_it = match slot.only_type() {
                 Some(url) => *url != ENDPOINT && *url != SECRET && Some(url) != from.only_type(),
@@ -135,6 +149,31 @@ impl Index {
                 slot.task.wake_by_ref();
             }
         }
+    }
+
+    /// The streams that may belong to the proxy of `from`.
+    ///
+    /// A whole fleet can have one node ID, and each new proxy would then make all others receive their NACKed resources again. Only
+    /// the address tells such proxies apart, so this takes the widest set of streams that has few of them.
+    fn of_same_proxy(&self, from: &Slot) -> Vec<Arc<Slot>> {
+        let ip_of = |slot: &Slot| slot.address().map(|address| address.ip());
+        let same_host = |slot: &Slot| ip_of(slot) == ip_of(from);
+        let same_connection = |slot: &Slot| slot.address() == from.address();
+        let same_node = |_: &Slot| true;
+        let scopes: [&dyn Fn(&Slot) -> bool; 3] = [&same_node, &same_host, &same_connection];
+
+        let nodes = self.lock();
+        let Some(slots) = nodes.get(from.node.id()) else {
+            return Vec::new();
+        };
+        for is_in_scope in scopes {
+            let in_scope = slots.iter().filter(|slot| is_in_scope(slot));
+            let mut roots = in_scope.clone().filter(|slot| slot.is_root());
+            if roots.nth(MAX_ROOT_STREAMS).is_none() {
+                return in_scope.cloned().collect();
+            }
+        }
+        Vec::new()
     }
 
     /// Removes the record of this stream. The node may have others.
@@ -185,4 +224,49 @@ impl Index {
 
 fn since_epoch() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use portolan_core::Peer;
+    use portolan_core::well_known::ROUTE;
+
+    use super::*;
+    use crate::Method;
+
+    fn open(index: &Index, url: TypeUrl, host: u8, port: u16) -> Arc<Slot> {
+        let peer = Peer::unknown()
+            .with_address(SocketAddr::from(([192, 0, 2, host], port)))
+            .with_stream_kind(StreamKind::Single(url));
+        let info = StreamInfo::new("s", Method::Delta, peer, Arc::default());
+        let node = Arc::new(Node::new("envoy"));
+        let slot = Arc::new(Slot::new(node, info, Waker::noop().clone()));
+        index.add(&slot);
+        slot
+    }
+
+    /// The number of streams that belong to the last proxy. Each has a host, and a port for each of its three streams.
+    fn reached(proxies: impl IntoIterator<Item = (u8, [u16; 3])>) -> usize {
+        let index = Index::default();
+        let mut last = None;
+        for (host, ports) in proxies {
+            for (url, port) in [ROUTE, LISTENER, CLUSTER].into_iter().zip(ports) {
+                last = Some(open(&index, url, host, port));
+            }
+        }
+        last.map_or(0, |clusters| index.of_same_proxy(&clusters).len())
+    }
+
+    #[test]
+    fn an_arrival_reaches_few_of_the_proxies_that_share_a_node_id() {
+        let hot_restart = [(1, [1, 2, 3]), (1, [4, 5, 6])];
+        assert_eq!(reached(hot_restart), 6);
+        let own_hosts = (1..=50).map(|host| (host, [1, 2, 3]));
+        assert_eq!(reached(own_hosts.clone()), 3);
+        assert_eq!(reached(own_hosts.chain([(50, [4, 5, 6])])), 6);
+        let one_host = (1..=50).map(|port| (1, [port; 3]));
+        assert_eq!(reached(one_host), 3);
+        let one_connection = [(1, [1; 3]); 50];
+        assert_eq!(reached(one_connection), 0);
+    }
 }
