@@ -17,6 +17,7 @@ impl<G: GroupKey> Publisher<Tables, G> {
     /// Like [`publish`](Self::publish). A failed part is no error if its group has published everything else, because the edit
     /// may concern another object. See [`PublishReport::failed_parts`](crate::PublishReport::failed_parts) and
     /// [`part_status`](Self::part_status). The call does fail if a stale host without a name holds its shared change.
+    /// Until that hold ends, so does each edit that changes nothing, because it may be a retry.
     pub async fn edit(
         &self,
         edit: impl FnOnce(&mut Tables),
