@@ -14,7 +14,7 @@ use tokio::task::{JoinSet, yield_now};
 
 use super::visit::{BATCH, Visited};
 use crate::configuration::ConfigId;
-use crate::driver::tick_until;
+use crate::driver::{IDLE_TICK, TICK};
 use crate::fleet::{Cohort, CohortReport, Fleet, FleetChange};
 use crate::rollout::plan::RolloutPlan;
 use crate::rollout::{Common, Judge, Report, RolloutChange, Tally};
@@ -36,8 +36,8 @@ pub(super) struct Running {
     /// The call of the health check, if one runs. Dropping the set cancels it.
     check: JoinSet<Result<(), String>>,
     common: Common,
-    /// See [`Judge::next_deadline`].
-    deadline: Option<Duration>,
+    /// The time until which the judge can sleep. `None` if it [needs ticks](Judge::needs_ticks).
+    sleeps_until: Option<Duration>,
 }
 
 /// A cohort with the groups of this replica that wait for it, in one pass.
@@ -67,7 +67,10 @@ impl Running {
     /// The time until this replica must judge the cohort again. `None` if it has no groups in the cohort.
     pub(super) fn tick(&self, now: Duration) -> Option<Duration> {
         self.judge.as_ref()?;
-        Some(tick_until(self.deadline, now))
+        Some(match self.sleeps_until {
+            Some(deadline) => deadline.saturating_sub(now).min(IDLE_TICK),
+            None => TICK,
+        })
     }
 
     pub(super) fn judged_here(&mut self, now: Duration) {
@@ -150,7 +153,8 @@ impl Running {
 
         // The cohort can only list a new node while it is open, and that node does not wake the judge.
         let may_list_nodes = settings.is_shared && waiting.is_open;
-        self.deadline = judge.next_deadline().filter(|_| !may_list_nodes);
+        let needs_ticks = may_list_nodes || judge.needs_ticks();
+        self.sleeps_until = judge.next_deadline().filter(|_| !needs_ticks);
 
         let report = own_report(waiting, &judge.own, &tally);
         reports.push(report.clone());

@@ -6,5 +6,5 @@ mod state;
 pub(crate) mod stores;
 mod sync;
 
-pub(crate) use self::passes::{IDLE_TICK, PAUSE, TICK, tick_until};
+pub(crate) use self::passes::{IDLE_TICK, PAUSE, TICK};
 pub(crate) use self::state::Driver;
