@@ -1,9 +1,8 @@
 //! Compares the decisions of a group without a record with the record that a second process on its file has created.
 //!
-//! The second process reads its copy of the decisions at its start, and the first one notices it a little later, or only
-//! after its first write if it is of release 0.1.12. Say the rollout of `v2` completes in between. The record then has the base `v1`,
-//! and obeying it would return all nodes to `v1`. The first process therefore replaces the record, unless the record has a decision
-//! that must not be lost.
+//! The second process reads its copy of the decisions at its start, and the first one notices it a little later. Say the rollout of `v2`
+//! completes in between. The record then has the base `v1`, and obeying it would return all nodes to `v1`. The first process therefore
+//! replaces the record, unless the record has a decision that must not be lost.
 
 use std::time::SystemTime;
 

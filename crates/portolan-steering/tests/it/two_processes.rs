@@ -1,5 +1,9 @@
 //! Two processes on one file, as during a deployment. Each has its own connection, and so its own rows in the table of users.
 
+use std::env;
+use std::io::{self, BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+
 use portolan_steering::{ConfigId, Until};
 use rusqlite::Connection;
 use tempfile::TempDir;
@@ -7,6 +11,9 @@ use tempfile::TempDir;
 use crate::bed::{Envoy, GROUP, Replica, model, routes, run};
 use crate::standby::move_to;
 use crate::without_record::{deployed, has_record, start};
+
+/// Set for a process that only keeps this file open.
+const HELD_FILE: &str = "PORTOLAN_HELD_FILE";
 
 /// Lets time pass, while no node may return to an earlier letter.
 async fn run_forward(fleet: &mut [Envoy], seconds: u32) {
@@ -21,7 +28,8 @@ async fn run_forward(fleet: &mut [Envoy], seconds: u32) {
     }
 }
 
-/// Starts a process that has no row in the table of users before its first write, like one of release 0.1.12.
+/// Starts a server that has no row in the table of users before its first write, like one of release 0.1.12. The other server is in the
+/// same process, and so sees no lock of it either.
 async fn start_unnoticed(directory: &TempDir) -> Replica {
     let replica = start(directory);
     let connection = Connection::open(directory.path().join("db")).unwrap();
@@ -29,6 +37,97 @@ async fn start_unnoticed(directory: &TempDir) -> Replica {
     connection.execute_batch(unlist).unwrap();
     run(&mut [], 1).await;
     replica
+}
+
+/// Runs a test in a process that keeps the store open, and writes nothing. It ends when its input is closed.
+fn hold_in_other_process(test: &str, directory: &TempDir) -> Child {
+    let mut child = Command::new(env::current_exe().unwrap())
+        .args([test, "--exact", "--nocapture"])
+        .env(HELD_FILE, directory.path().join("db"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
+    assert_eq!(log.next().unwrap().unwrap(), "open");
+    child
+}
+
+fn hold_until_end_of_input(file: &str) {
+    let connection = Connection::open(file).unwrap();
+    let revision = connection.query_row("SELECT revision FROM clock", [], |row| row.get::<_, i64>(0));
+    revision.unwrap();
+    eprintln!("open");
+    io::read_to_string(io::stdin()).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_that_only_holds_a_lock_gets_the_decisions_before_the_old_process_stops() {
+    if let Ok(file) = env::var(HELD_FILE) {
+        return hold_until_end_of_input(&file);
+    }
+    let test = "two_processes::a_standby_that_only_holds_a_lock_gets_the_decisions_before_the_old_process_stops";
+    // The standby starts before the rollout, in its first step, or after it.
+    for delay in [0, 3, 15] {
+        let (directory, old, mut fleet) = deployed().await;
+        if delay > 0 {
+            old.publish(&model("b"));
+            run(&mut fleet, delay).await;
+        }
+        let mut holder = hold_in_other_process(test, &directory);
+        let standby = start_unnoticed(&directory).await;
+        for cluster in ["b", "c"] {
+            old.publish(&model(cluster));
+            run(&mut fleet, 15).await;
+        }
+        let events = old.events();
+        move_to(&standby, &mut fleet);
+        drop(old);
+
+        standby.publish(&model("c"));
+        fleet.extend(standby.envoys(6..7));
+        run_forward(&mut fleet, 3).await;
+        assert_eq!(routes(&fleet), "ccccccc", "{delay} s");
+        assert_eq!(standby.events(), events, "{delay} s");
+        assert!(holder.wait().unwrap().success());
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(start_paused = true)]
+async fn closing_a_second_store_keeps_the_lock_of_the_first_one() {
+    use std::os::unix::fs::MetadataExt;
+
+    let (directory, _first, mut fleet) = deployed().await;
+    drop(crate::disk::open(directory.path().join("db")));
+    run(&mut fleet, 1).await;
+    // A process cannot query its own locks, but Linux lists those of each descriptor.
+    let inode = std::fs::metadata(directory.path().join("db")).unwrap().ino();
+    let descriptors = std::fs::read_dir("/proc/self/fdinfo").unwrap();
+    let mut infos = descriptors.filter_map(|entry| std::fs::read_to_string(entry.ok()?.path()).ok());
+    assert!(infos.any(|info| info.contains("POSIX") && info.contains(&format!(":{inode} "))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newer_model_of_a_process_that_starts_during_a_rollout_reaches_all_nodes() {
+    // The model arrives before the old process has noticed the new one or after that, and before the first node or after it.
+    for (delay, has_nodes) in [(0, false), (0, true), (1, false), (1, true)] {
+        let (directory, old, mut fleet) = deployed().await;
+        old.publish(&model("b"));
+        run(&mut fleet, 3).await;
+        let new = start(&directory);
+        run(&mut fleet, delay).await;
+        if has_nodes {
+            move_to(&new, &mut fleet[..3]);
+        }
+        new.publish(&model("c"));
+        run_forward(&mut fleet, 2).await;
+        move_to(&new, &mut fleet);
+        run_forward(&mut fleet, 30).await;
+        assert_eq!(routes(&fleet), "cccccc", "{delay} s, {has_nodes}");
+        assert_eq!(new.events(), old.events(), "{delay} s, {has_nodes}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

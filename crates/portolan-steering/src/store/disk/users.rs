@@ -1,14 +1,21 @@
 //! Notices another process on the file. Each process lists itself and the groups that it writes in the table `users`, and renews its rows.
+//!
+//! A standby of release 0.1.12 has no row before its first write, so only its [lock](super::locks) shows it. The locks do not show a
+//! second store in this process, or tell a server from a backup.
+
+use std::path::Path;
 
 use rusqlite::{Connection, OptionalExtension};
 use tokio::sync::watch;
 
+use super::locks::FileLocks;
 use super::schema;
 use crate::store::OtherProcess;
 
 #[derive(Default)]
 pub(super) struct OtherUsers {
     pub(super) found: watch::Sender<OtherProcess>,
+    locks: FileLocks,
     /// SQLite's `data_version` at the first check and at the last one. Only the commits of other connections change it.
     first_version: Option<i64>,
     last_version: Option<i64>,
@@ -17,6 +24,13 @@ pub(super) struct OtherUsers {
 }
 
 impl OtherUsers {
+    pub(super) fn of(path: &Path) -> Self {
+        Self {
+            locks: FileLocks::of(path),
+            ..Self::default()
+        }
+    }
+
     /// Updates [`found`](Self::found). A row that was renewed before `stopped` belongs to a process that has stopped.
     pub(super) fn check(&mut self, connection: &Connection, process: Option<i64>, stopped: i64) {
         // Without the table, no process can be ruled out. The exchanges of the groups report the error.
@@ -45,6 +59,7 @@ impl OtherUsers {
         }
         let has_foreign_commit = *self.first_version.get_or_insert(version) != version;
         Ok(match self.renewed {
+            None if self.locks.may_have_other_holder() => OtherProcess::Possible,
             None => OtherProcess::Absent,
             Some(_) if has_foreign_commit => OtherProcess::Live,
             Some(_) => OtherProcess::Possible,
@@ -57,6 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(unix), ignore = "no other process can be ruled out")]
     fn a_row_from_before_the_start_is_only_live_after_a_commit_and_until_it_expires() {
         let directory = tempfile::tempdir().unwrap();
         let [own, other] = [(); 2].map(|()| schema::connect(&directory.path().join("db")).unwrap());
@@ -64,7 +80,7 @@ mod tests {
         assert!(schema::add_users(&own));
         let rows = "INSERT INTO users VALUES ('edge', 1, 500), ('edge', 2, 100)";
         other.execute_batch(rows).unwrap();
-        let mut users = OtherUsers::default();
+        let mut users = OtherUsers::of(&directory.path().join("db"));
         let mut check = |stopped| {
             users.check(&own, Some(1), stopped);
             *users.found.borrow()
