@@ -58,7 +58,7 @@ use crate::decisions::reason::Reason;
 use crate::fleet::order::Order;
 use crate::quarantine::{Finding, MAX_SUSPECTS, Quarantine, QuarantineChange, Suspect};
 use crate::rollout::{Report, Rollout};
-use crate::status::event::{Event, EventKind, StoredEvent};
+use crate::status::event::{Event, EventKind, EventLog};
 
 const MAX_DENIED: usize = 64;
 const MAX_EVENTS: usize = 16;
@@ -78,7 +78,7 @@ pub(crate) struct Decisions {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) retired: Vec<Finding>,
     /// Oldest first. Their times increase, even if the clocks of the replicas differ.
-    pub(crate) events: Vec<StoredEvent>,
+    pub(crate) events: EventLog,
     /// The start of the phase. An overtaken rollout passes it on.
     #[serde(default)]
     since: Option<SystemTime>,
@@ -337,9 +337,7 @@ impl Decisions {
             .into_iter()
             .map(|(kind, text)| Event { at, kind, text }.requested(requester))
             .collect();
-        self.events.extend(events.iter().map(StoredEvent::of));
-        self.events
-            .drain(..self.events.len().saturating_sub(MAX_EVENTS));
+        self.events.append(&events, MAX_EVENTS);
         events
     }
 

@@ -1,6 +1,8 @@
+use std::ops::Deref;
+use std::sync::Arc;
 use std::time::SystemTime;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A decision about a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,12 +63,61 @@ impl EventKind {
     }
 }
 
+/// The last events of a group, oldest first. Each decision copies the state of its group several times, so the copies share the list.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct EventLog(Shared<Vec<StoredEvent>>);
+
+impl EventLog {
+    /// Appends the events, and keeps the last `limit`.
+    pub(crate) fn append(&mut self, events: &[Event], limit: usize) {
+        if events.is_empty() {
+            return;
+        }
+        let mut all = Vec::with_capacity(self.len() + events.len());
+        all.extend_from_slice(self);
+        all.extend(events.iter().map(StoredEvent::of));
+        all.drain(..all.len().saturating_sub(limit));
+        self.0 = Shared(Arc::new(all));
+    }
+}
+
+impl Deref for EventLog {
+    type Target = [StoredEvent];
+
+    fn deref(&self) -> &[StoredEvent] {
+        &self.0.0
+    }
+}
+
+/// An `Arc` that is stored as its value.
+#[derive(Clone, Debug, Default)]
+struct Shared<T>(Arc<T>);
+
+impl<T: PartialEq> PartialEq for Shared<T> {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+impl<T: Serialize> Serialize for Shared<T> {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        T::serialize(&self.0, output)
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Shared<T> {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        T::deserialize(input).map(|value| Self(Arc::new(value)))
+    }
+}
+
 /// An event in a record. A kind of a newer release is written back unchanged.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StoredEvent {
     pub(crate) at: SystemTime,
     kind: StoredKind,
-    text: String,
+    text: Shared<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -81,7 +132,7 @@ impl StoredEvent {
         Self {
             at: event.at,
             kind: StoredKind::Known(event.kind),
-            text: event.text.clone(),
+            text: Shared(Arc::new(event.text.clone())),
         }
     }
 
@@ -93,7 +144,7 @@ impl StoredEvent {
         Event {
             at: self.at,
             kind,
-            text: self.text.clone(),
+            text: String::clone(&self.text.0),
         }
     }
 }

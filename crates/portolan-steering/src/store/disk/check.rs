@@ -58,6 +58,8 @@ pub(super) fn check(connection: &Connection) -> rusqlite::Result<Health> {
 
 fn inspect(connection: &Connection) -> rusqlite::Result<Health> {
     let damaged = |text, extent| Ok(Health::Damaged(Problem { text, extent }));
+    // The check looks up each content in an index, which for 2,000 sidecars exceeds the default cache of 2 MiB. Each write uses it too.
+    schema::set(connection, "PRAGMA cache_size = -8192")?;
     let transaction = connection.unchecked_transaction()?;
     let result: String =
         transaction.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
