@@ -5,10 +5,11 @@ use std::path::Path;
 use portolan_core::SnapshotWriter;
 use portolan_steering::EventKind::{RolloutCompleted, RolloutStarted, StepPassed};
 use portolan_steering::{ConfigId, Until};
+use portolan_testkit::fixture;
 use rusqlite::Connection;
 use tempfile::{TempDir, tempdir};
 
-use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run};
+use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run, with};
 use crate::disk::open;
 use crate::expiry::pass_hours;
 use crate::rollout::{assert_failed, in_steps};
@@ -61,6 +62,30 @@ async fn a_healthy_rollout_writes_nothing_to_the_decision_store() {
 
     let killed = after_kill(&directory);
     assert_eq!(start(&killed).events(), replica.events());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restart_with_the_same_configuration_writes_the_index_once() {
+    let moved = with(&model("b"), [fixture::endpoints("b", "second")]);
+    for first_model in [model("b"), moved] {
+        let (directory, replica, mut fleet) = deployed().await;
+        replica.publish(&model("b"));
+        run(&mut fleet, 15).await;
+        let killed = after_kill(&directory);
+        let count_writes = "CREATE TABLE writes (name);
+            CREATE TRIGGER updated AFTER UPDATE ON archives BEGIN INSERT INTO writes VALUES (new.name); END";
+        let connection = Connection::open(killed.path().join("db")).unwrap();
+        connection.execute_batch(count_writes).unwrap();
+
+        let restarted = start(&killed);
+        move_to(&restarted, &mut fleet);
+        run(&mut fleet, 1).await;
+        restarted.publish(&first_model);
+        run(&mut fleet, 15).await;
+        assert_eq!(number(&killed, "SELECT count(*) FROM writes"), 1);
+        let killed_again = after_kill(&killed);
+        assert_eq!(start(&killed_again).events(), replica.events());
+    }
 }
 
 #[tokio::test(start_paused = true)]
