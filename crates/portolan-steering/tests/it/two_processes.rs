@@ -3,23 +3,25 @@
 use std::env;
 use std::io::{self, BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use portolan_steering::{ConfigId, Until};
-use rusqlite::Connection;
+use rusqlite::{Connection, ErrorCode};
 use tempfile::TempDir;
 
 use crate::bed::{Envoy, GROUP, Replica, model, routes, run};
+use crate::disk::open;
 use crate::standby::move_to;
 use crate::without_record::{deployed, has_record, start};
 
-/// Set for a process that only keeps this file open.
-const HELD_FILE: &str = "PORTOLAN_HELD_FILE";
+/// The path of the store, in a process that a test has started.
+const CHILD_FILE: &str = "PORTOLAN_CHILD_FILE";
 
 /// Lets time pass, while no node may return to an earlier letter.
 async fn run_forward(fleet: &mut [Envoy], seconds: u32) {
     for _ in 0..seconds * 20 {
         let before = routes(fleet);
-        let tick = std::time::Duration::from_millis(50);
+        let tick = Duration::from_millis(50);
         tokio::time::sleep(tick).await;
         fleet.iter_mut().for_each(|envoy| envoy.advance(tick));
         let after = routes(fleet);
@@ -39,11 +41,17 @@ async fn start_unnoticed(directory: &TempDir) -> Replica {
     replica
 }
 
-/// Runs a test in a process that keeps the store open, and writes nothing. It ends when its input is closed.
+/// Runs a test again in another process, which sees the locks of this one, and holds its own.
+fn child(test: &str, directory: &TempDir) -> Command {
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args([test, "--exact", "--nocapture"]);
+    command.env(CHILD_FILE, directory.path().join("db"));
+    command
+}
+
+/// Starts a process that keeps the store open until its input is closed, and writes nothing.
 fn hold_in_other_process(test: &str, directory: &TempDir) -> Child {
-    let mut child = Command::new(env::current_exe().unwrap())
-        .args([test, "--exact", "--nocapture"])
-        .env(HELD_FILE, directory.path().join("db"))
+    let mut child = child(test, directory)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -64,7 +72,7 @@ fn hold_until_end_of_input(file: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn a_standby_that_only_holds_a_lock_gets_the_decisions_before_the_old_process_stops() {
-    if let Ok(file) = env::var(HELD_FILE) {
+    if let Ok(file) = env::var(CHILD_FILE) {
         return hold_until_end_of_input(&file);
     }
     let test = "two_processes::a_standby_that_only_holds_a_lock_gets_the_decisions_before_the_old_process_stops";
@@ -94,19 +102,22 @@ async fn a_standby_that_only_holds_a_lock_gets_the_decisions_before_the_old_proc
     }
 }
 
-#[cfg(target_os = "linux")]
 #[tokio::test(start_paused = true)]
 async fn closing_a_second_store_keeps_the_lock_of_the_first_one() {
-    use std::os::unix::fs::MetadataExt;
-
+    if let Ok(file) = env::var(CHILD_FILE) {
+        let connection = Connection::open(file).unwrap();
+        connection.busy_timeout(Duration::ZERO).unwrap();
+        connection.pragma_update(None, "locking_mode", "EXCLUSIVE").unwrap();
+        let error = connection.execute_batch("BEGIN IMMEDIATE").unwrap_err();
+        return assert_eq!(error.sqlite_error_code(), Some(ErrorCode::DatabaseBusy));
+    }
+    let test = "two_processes::closing_a_second_store_keeps_the_lock_of_the_first_one";
     let (directory, _first, mut fleet) = deployed().await;
-    drop(crate::disk::open(directory.path().join("db")));
+    drop(open(directory.path().join("db")));
     run(&mut fleet, 1).await;
-    // A process cannot query its own locks, but Linux lists those of each descriptor.
-    let inode = std::fs::metadata(directory.path().join("db")).unwrap().ino();
-    let descriptors = std::fs::read_dir("/proc/self/fdinfo").unwrap();
-    let mut infos = descriptors.filter_map(|entry| std::fs::read_to_string(entry.ok()?.path()).ok());
-    assert!(infos.any(|info| info.contains("POSIX") && info.contains(&format!(":{inode} "))));
+    let output = child(test, &directory).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("ok. 1 passed"), "{output:?}");
 }
 
 #[tokio::test(start_paused = true)]
