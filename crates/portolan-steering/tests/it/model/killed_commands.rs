@@ -17,6 +17,7 @@ use super::kills::transaction_ends;
 use crate::bed::{Envoy, GROUP, Replica, fleet, model, routes, run};
 use crate::disk::open;
 use crate::standby::{invalid, move_to};
+use crate::without_record::has_record;
 
 const ACTIONS: usize = 7;
 
@@ -71,6 +72,10 @@ impl History {
                 seconds += 4;
             } else if action == ACTIONS - 1 {
                 history.roll_back(&mut random).await;
+            } else if action == 0 && seed.is_multiple_of(2) {
+                // This rollout completes before a command can create a record.
+                history.publish(model);
+                seconds = 6;
             } else if action == 0 || random.u8(..3) == 0 {
                 history.publish(model);
             } else {
@@ -176,6 +181,7 @@ fn assert_has_decisions(restored: &GroupStatus, before: &GroupStatus, case: &str
 #[tokio::test(start_paused = true)]
 async fn a_kill_after_any_write_loses_no_acknowledged_command_and_takes_no_node_back() {
     let mut kinds = Vec::new();
+    let mut kinds_without_record = Vec::new();
     let mut commands = 0;
     for seed in 0..portolan_cases::count(6).max(2) {
         let history = History::of(seed).await;
@@ -193,7 +199,10 @@ async fn a_kill_after_any_write_loses_no_acknowledged_command_and_takes_no_node_
             let restored = replica.status();
             assert_eq!(restored.errors, [""; 0], "{case}");
             assert_has_decisions(&restored, &last.status, &case);
-            kinds.extend(restored.events.iter().map(|event| event.kind));
+            kinds.extend(replica.events());
+            if !has_record(&killed) {
+                kinds_without_record.extend(replica.events());
+            }
 
             // Until the first failure or rollback, nothing permits a step back.
             let is_healthy = restored.events.iter().all(|event| {
@@ -216,11 +225,8 @@ async fn a_kill_after_any_write_loses_no_acknowledged_command_and_takes_no_node_
         }
     }
     assert!(commands > 0);
-    for kind in [
-        EventKind::RolloutCompleted,
-        EventKind::RolledBack,
-        EventKind::Quarantined,
-    ] {
+    assert!(kinds_without_record.contains(&EventKind::RolloutCompleted));
+    for kind in [EventKind::RolledBack, EventKind::Quarantined] {
         assert!(kinds.contains(&kind), "no history has {kind:?}");
     }
 }
