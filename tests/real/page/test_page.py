@@ -84,9 +84,9 @@ class PageTest(unittest.TestCase):
         self.page.on("pageerror", lambda error: self.errors.append(str(error)))
         self.addCleanup(lambda: self.assertEqual(self.errors, []))
 
-    def open(self, fragment: str = "") -> None:
+    def open(self, fragment: str = "", connection: str = "Live from test") -> None:
         self.page.goto(self.fleet.address + fragment)
-        expect(self.page.locator("#connection")).to_have_text("Live from test")
+        expect(self.page.locator("#connection")).to_have_text(connection)
 
     def expect_headline(self, text: str) -> None:
         expect(self.page.locator("#headline")).to_have_text(text)
@@ -496,7 +496,7 @@ class PageTest(unittest.TestCase):
     def test_only_visible_rows_have_elements(self) -> None:
         self.fleet.publish("edge", "web")
         self.fleet.connect(*[f"edge-{number}" for number in range(1, 501)])
-        self.open()
+        self.open(connection="Live from test, up to 2 s old")
         self.expect_headline("All 500 nodes are on the latest")
         self.assertLess(self.rows().count(), 60)
         self.page.locator("#node-list").focus()
