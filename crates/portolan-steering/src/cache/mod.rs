@@ -117,7 +117,7 @@ impl<H: NodeHash> SnapshotWriter<H::Key> for SteeredCache<H> {
     }
 
     /// Also deletes the history of the group, in memory and on the disk. Its decisions remain, and for a day also the
-    /// history that a rollback needs if the decision store does not have it.
+    /// history that a rollback or the next rollout needs if the decision store does not have it.
     fn clear(&self, group: &H::Key) {
         let lease = self.lease(group);
         lease.clear_if(Removal::Unused, |_| true);
