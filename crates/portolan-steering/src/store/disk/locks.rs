@@ -43,7 +43,8 @@ mod unix {
         let mut descriptors = lock(&DESCRIPTORS);
         descriptors.retain(|file| !file.metadata().is_ok_and(|found| found.nlink() == 0));
         let wanted = fs::metadata(path).ok()?;
-        let is_wanted = |found: Metadata| found.dev() == wanted.dev() && found.ino() == wanted.ino();
+        let is_wanted =
+            |found: Metadata| found.dev() == wanted.dev() && found.ino() == wanted.ino();
         for file in &*descriptors {
             if file.metadata().is_ok_and(is_wanted) {
                 return Some(Arc::clone(file));
