@@ -128,7 +128,8 @@ impl Plane {
             }
             _ => {}
         }
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        // A step without a canary drafts one after a second.
+        tokio::time::sleep(Duration::from_secs(2)).await;
         plane
     }
 
