@@ -1,4 +1,4 @@
-//! The example `postgres_gateway` with a real PostgreSQL and a real Envoy in delta. `cargo xtask adapters postgres` runs these tests.
+//! The `postgres_gateway` example with a real PostgreSQL and a real Envoy in delta. `cargo xtask adapters postgres` runs these tests.
 
 #![cfg(unix)]
 

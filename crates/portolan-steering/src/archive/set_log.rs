@@ -1,6 +1,6 @@
 //! Turns the differences of a log into sets.
 //!
-//! A sidecar's log has 20 route configurations, and a restart sends the last one. So the start only builds the sets that it needs, each
+//! A sidecar's log has 20 route configurations, and a restart sends the last one. The start therefore only builds the sets that it needs, each
 //! from the newest version of each name. The first use of another set replays all differences of its type.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};

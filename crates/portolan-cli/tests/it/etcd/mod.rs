@@ -1,4 +1,4 @@
-//! `portolan serve --etcd`. The gate `adapters replicas` runs the tests that need etcd and Envoy.
+//! `portolan serve --etcd`. The `adapters replicas` gate runs the tests that need etcd and Envoy.
 
 #[cfg(feature = "etcd")]
 mod bed;

@@ -1,4 +1,4 @@
-//! The rules for gRPC judge what its listeners reach. The gate `other-clients rules` confirms each rule with real clients.
+//! The rules for gRPC judge what its listeners reach. The `other-clients rules` gate confirms each rule with real clients.
 
 use portolan_core::Resource;
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE};

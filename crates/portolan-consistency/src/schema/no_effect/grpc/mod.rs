@@ -10,7 +10,7 @@
 //! Each step counts its readers, so an edit visits only the resources that gain their first reader or lose their last one. A group without
 //! a listener for gRPC has no state, and reads only the top level of its changed listeners.
 //!
-//! A rule for a NACK needs two of gRPC's C core, grpc-go and grpc-java to object. The gate `other-clients rules` compares each rule with real clients.
+//! A rule for a NACK needs two of gRPC's C core, grpc-go and grpc-java to object. The `other-clients rules` gate compares each rule with real clients.
 
 mod clusters;
 mod endpoints;
