@@ -9,8 +9,10 @@ use std::time::Duration;
 use axum::body::Body;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
+use portolan::ControlPlane;
+use portolan::translator::WaitScope;
 use portolan_cache::SnapshotCache;
-use portolan_core::{NodeId, Snapshot};
+use portolan_core::{NodeId, Snapshot, SnapshotBuilder};
 use portolan_resources::{AddTyped, build};
 use portolan_server::XdsServer;
 use serde_json::{Value, json};
@@ -209,4 +211,24 @@ fn only_large_messages_are_converted_on_the_blocking_pool() {
         assert_eq!(status, StatusCode::OK);
         assert_eq!(threads.load(Ordering::Relaxed), expected, "{node}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_with_the_current_version_ends_a_wait() {
+    let translate = |(): &(), _: &String, out: &mut SnapshotBuilder| {
+        let cluster = build::strict_dns_cluster("web", "web.example", 80);
+        out.add(&cluster).map(drop)
+    };
+    let plane = ControlPlane::builder(NodeId::default(), translate).start();
+    plane.publish(()).await.unwrap();
+    let path = "/v3/discovery:clusters";
+    let mut request = json!({ "node": { "id": "edge-1" } });
+    let (_, first) = post(plane.xds(), path, request.to_string()).await;
+    request["version_info"] = first["version_info"].clone();
+
+    let scope = WaitScope::all().with_min_nodes(1);
+    let wait = plane.publisher().wait(scope, Duration::from_secs(60));
+    let (_, report) = tokio::join!(post(plane.xds(), path, request.to_string()), wait);
+    let report = report.unwrap();
+    assert!(report.is_accepted(), "{report}");
 }

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use portolan::ControlPlaneBuilder;
 use portolan::core::TypeUrl;
 use portolan::core::well_known::{CLUSTER, ENDPOINT, LISTENER, ROUTE, SECRET};
 use portolan::prelude::*;
@@ -25,6 +26,7 @@ pub(super) const HOST: Part<FilterChain> = Part::new("host", host);
 pub(super) const CERTIFICATE: Part = Part::new("certificate", certificate);
 pub(super) const BACKEND: Part = Part::new("backend", backend);
 
+pub(super) type Builder = ControlPlaneBuilder<Tables, NodeCluster>;
 pub(super) type Plane = ControlPlane<Tables, String>;
 
 pub(super) fn address() -> SocketAddr {
@@ -82,7 +84,16 @@ pub(super) fn group(_: &String, model: &Reader, out: &mut SnapshotBuilder) -> Re
 
 /// Starts a plane whose registered group `edge` has these hosts in revision 0.
 pub(super) async fn start(hosts: &[&str]) -> Plane {
-    let plane = ControlPlane::builder(NodeCluster::default(), Tracked::new(group)).start();
+    start_with(builder(), hosts).await
+}
+
+pub(super) fn builder() -> Builder {
+    ControlPlane::builder(NodeCluster::default(), Tracked::new(group))
+}
+
+/// Like [`start`], with further settings.
+pub(super) async fn start_with(builder: Builder, hosts: &[&str]) -> Plane {
+    let plane = builder.start();
     plane.publisher().serve_group(&"edge".to_owned());
     let add_hosts = |model: &mut Tables| {
         for name in hosts {

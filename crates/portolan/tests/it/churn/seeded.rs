@@ -8,7 +8,7 @@ use portolan::tracked::PartState;
 use tokio::task::JoinHandle;
 
 use super::distant_envoy::{DistantEnvoy, is_invalid};
-use super::gateway::{HOST, Plane, delete, put, start};
+use super::gateway::{Builder, HOST, Plane, builder, delete, put, start_with};
 
 const EDITS: u64 = 12;
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -99,10 +99,10 @@ impl History {
     }
 }
 
-/// Returns the number of edits that became live.
-async fn play(seed: u32) -> usize {
+/// Plays the edits of one history, until each has its verdict.
+async fn play(seed: u32, builder: Builder, has_mistakes: bool) -> History {
     let mut rng = fastrand::Rng::with_seed(seed.into());
-    let plane = start(&["first"]).await;
+    let plane = start_with(builder, &["first"]).await;
     let mut history = History {
         seed,
         envoy: DistantEnvoy::connect(&plane).await,
@@ -115,8 +115,6 @@ async fn play(seed: u32) -> usize {
     for _ in 0..150 {
         history.tick().await;
     }
-    // One rejected secret fails each later `wait`, so only some histories have any.
-    let has_mistakes = rng.bool();
     for number in 1..=EDITS {
         let revision = 2 * number + u64::from(has_mistakes && rng.u8(..3) == 0);
         let existing = history.hosts.keys().nth(rng.usize(..6)).cloned();
@@ -137,7 +135,7 @@ async fn play(seed: u32) -> usize {
     while !history.verdicts.is_empty() || !history.waits.is_empty() {
         history.tick().await;
     }
-    history.live_edits
+    history
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,7 +143,58 @@ async fn no_verdict_precedes_the_answers_of_a_distant_envoy() {
     let histories = portolan_cases::count(96);
     let mut live_edits = 0;
     for seed in 0..histories {
-        live_edits += play(seed).await;
+        // One rejected secret fails each later `wait`, so only some histories have any.
+        live_edits += play(seed, builder(), seed % 2 == 1).await.live_edits;
     }
     assert!(live_edits > histories as usize, "{live_edits}");
+}
+
+/// A rollback takes a new host and the edit of an old one. The release follows before or after Envoy has answered the rollback.
+#[cfg(feature = "steering")]
+#[tokio::test(start_paused = true)]
+async fn no_part_is_live_before_a_distant_envoy_has_it_again_after_a_rollback() {
+    use portolan::LinearCache;
+    use portolan::core::well_known::RUNTIME;
+    use portolan::steering::{Steering, Until};
+
+    for seed in 0..portolan_cases::count(32) {
+        let mut rng = fastrand::Rng::with_seed(seed.into());
+        // Each publication of the second source gives the stream a generation that the group does not have.
+        let (runtime, reader) = LinearCache::new(RUNTIME).split();
+        runtime.replace_all([]).map(drop).unwrap();
+        let mut builder = builder().with_steering(Steering::builder());
+        if seed % 2 == 1 {
+            builder = builder.with_source([RUNTIME], reader);
+        }
+        let mut history = play(seed, builder, false).await;
+        let steering = history.plane.steering().unwrap().clone();
+        let before = steering.status("edge").unwrap().model;
+        history.put("first".to_owned(), 100).await;
+        history.put("last".to_owned(), 102).await;
+        while !history.verdicts.is_empty() || !history.waits.is_empty() {
+            history.tick().await;
+        }
+
+        let rollback = steering.rollback("edge", before, Until::Released);
+        rollback.await.unwrap();
+        let released_at = rng.u32(..150);
+        for millis in 0..released_at + 200 {
+            if millis == released_at {
+                steering.release("edge").await.unwrap();
+            }
+            if rng.u8(..40) == 0 {
+                let layer = Resource::builder(RUNTIME, "layer", millis.to_string());
+                runtime.replace_all([layer]).map(drop).unwrap();
+            }
+            history.tick().await;
+            for (host, revision) in &history.hosts {
+                let status = history.plane.publisher().part_status(HOST, host);
+                let is_live = status.state() == PartState::Live;
+                let is_served = history.envoy.serves(host, *revision);
+                assert!(is_served || !is_live, "seed {seed}: {host} at {millis} ms");
+                let is_last = millis == released_at + 199;
+                assert!(is_live || !is_last, "seed {seed}: {host} is {status}");
+            }
+        }
+    }
 }
