@@ -59,7 +59,7 @@ mod version;
 mod wire;
 mod xdstp;
 
-pub use delivery::{Delivery, DeliveryOutcome, DeliverySink, Settlement, ViewId};
+pub use delivery::{DeliverySink, Settlement, ViewId};
 pub use delivery_record::RejectedResource;
 pub use error::ResourceError;
 pub use group_observer::GroupObserver;

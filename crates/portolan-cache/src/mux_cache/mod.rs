@@ -5,7 +5,6 @@ mod clashes;
 mod composite;
 mod memo;
 mod merged;
-mod part_generations;
 mod part_queue;
 mod plan;
 mod routes;
@@ -51,10 +50,8 @@ use self::view::MuxView;
 ///
 /// # For implementers of a source
 ///
-/// The [`View`] of a part receives the subscriptions, ACKs and NACKs for the types of that part, with the part's own numbers of
-/// publications. A stream *settles* when its client has ACKed or NACKed all types. All parts that the stream uses are notified then, so
-/// one slow type delays that notice for all parts. Until then, the cache remembers 256 publications, and does not report the answers to
-/// older ones.
+/// The [`View`] of a part receives the subscriptions to its types. At the end of each turn, it receives its own snapshot and the NACKs of
+/// those types. A stream *settles* only when its client has ACKed or NACKed all types, so one slow type delays the settlement of all parts.
 #[derive(Clone)]
 pub struct MuxCache {
     shared: Arc<Shared>,

@@ -14,7 +14,7 @@ pub(super) struct Routes {
     /// All parts in use, sorted.
     used: Box<[usize]>,
     /// By index of the part.
-    foreign_types: Vec<Vec<TypeUrl>>,
+    foreign_types: Vec<Arc<Vec<TypeUrl>>>,
     composites: Memo<Box<[Option<ValueId>]>, Composite>,
 }
 
@@ -30,7 +30,7 @@ impl Routes {
                 .types
                 .iter()
                 .filter(|(_, parts)| !parts.contains(&part));
-            foreign_types.push(foreign.map(|(url, _)| url.clone()).collect());
+            foreign_types.push(Arc::new(foreign.map(|(url, _)| url.clone()).collect()));
         }
         Self {
             table,
@@ -54,8 +54,8 @@ impl Routes {
     }
 
     /// The types whose explicit route excludes this part.
-    pub(super) fn foreign_types(&self, part: usize) -> &[TypeUrl] {
-        self.foreign_types.get(part).map_or(&[], Vec::as_slice)
+    pub(super) fn foreign_types(&self, part: usize) -> Option<&Arc<Vec<TypeUrl>>> {
+        self.foreign_types.get(part)
     }
 
     /// The combined snapshot for these values of the parts. If no stream uses it yet, `make` creates it from the last

@@ -2,10 +2,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::internal::{IdleProgress, ViewWrapper};
+use portolan_core::internal::{FinalNack, IdleProgress, ViewWrapper};
 use portolan_core::{
-    Delivery, GroupKey, Name, Publication, ReportedVersions, ResourceSet, Settlement,
-    SubscriptionChange, TurnEnd, TypeUrl, View,
+    GroupKey, Name, Publication, ReportedVersions, ResourceSet, SubscriptionChange, TurnEnd,
+    TypeUrl, View,
 };
 
 use super::store::OnDemandStore;
@@ -80,16 +80,12 @@ impl<K: GroupKey> ViewWrapper for OnDemandView<K> {
         self.snapshots.request_received(type_url, versions);
     }
 
-    fn delivered(&mut self, delivery: &Delivery<'_>) {
-        self.snapshots.delivered(delivery);
-    }
-
-    fn settled(&mut self, settlement: Settlement) {
-        self.snapshots.settled(settlement);
-    }
-
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
         self.snapshots.turn_ended(turn);
+    }
+
+    fn nacked_before_close(&self, nacks: &[FinalNack]) {
+        self.snapshots.nacked_before_close(nacks);
     }
 
     fn wake_selectively(&mut self) -> Option<Arc<dyn IdleProgress>> {

@@ -50,6 +50,10 @@ impl<K: GroupKey> SnapshotStore<K> {
         self.is_selective
     }
 
+    pub(super) fn has_sinks(&self) -> bool {
+        !self.delivery_sinks.is_empty()
+    }
+
     pub(super) fn groups(&self) -> &Groups<K> {
         &self.groups
     }
@@ -167,7 +171,7 @@ impl<K: GroupKey> SnapshotStore<K> {
     pub(super) fn announce(&self, budget: usize) -> Announced {
         self.wake_queue.announce_and(budget, |group| {
             if self.is_selective
-                && !self.delivery_sinks.is_empty()
+                && self.has_sinks()
                 && let Some(through) = group.newly_announced()
             {
                 self.notify_sinks(|sink| sink.announced(group.key(), through));

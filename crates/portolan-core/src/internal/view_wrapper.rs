@@ -1,10 +1,10 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use super::FinalNack;
 use crate::delivery::IdleProgress;
 use crate::{
-    Delivery, Publication, ReportedVersions, ResourceSet, Settlement, SubscriptionChange, TurnEnd,
-    TypeUrl, View,
+    Publication, ReportedVersions, ResourceSet, SubscriptionChange, TurnEnd, TypeUrl, View,
 };
 
 /// A view that wraps other views. It has the methods of [`View`], which documents them, but no defaults.
@@ -36,9 +36,8 @@ pub trait ViewWrapper: Debug + Send {
     // Events of the stream, in the order in which a request causes them.
     fn request_received(&mut self, type_url: &str, versions: ReportedVersions<'_>);
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>);
-    fn delivered(&mut self, delivery: &Delivery<'_>);
     fn turn_ended(&self, turn: &TurnEnd<'_>);
-    fn settled(&mut self, settlement: Settlement);
+    fn nacked_before_close(&self, nacks: &[FinalNack]);
 
     // Selective waking.
     fn wake_selectively(&mut self) -> Option<Arc<dyn IdleProgress>>;
@@ -88,16 +87,12 @@ impl<W: ViewWrapper> View for W {
         ViewWrapper::subscription_changed(self, change);
     }
 
-    fn delivered(&mut self, delivery: &Delivery<'_>) {
-        ViewWrapper::delivered(self, delivery);
-    }
-
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
         ViewWrapper::turn_ended(self, turn);
     }
 
-    fn settled(&mut self, settlement: Settlement) {
-        ViewWrapper::settled(self, settlement);
+    fn nacked_before_close(&self, nacks: &[FinalNack]) {
+        ViewWrapper::nacked_before_close(self, nacks);
     }
 
     fn wake_selectively(&mut self) -> Option<Arc<dyn IdleProgress>> {

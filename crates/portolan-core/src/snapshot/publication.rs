@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use crate::internal::Origins;
 use crate::well_known::{ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET};
 use crate::{Snapshot, TypeUrl};
 
@@ -34,6 +35,7 @@ pub struct Publication {
     urgency: u64,
     /// Whether only types that transitions never delay have changed since the last urgent publication.
     is_urgent: bool,
+    pub(crate) origins: Origins,
 }
 
 impl Publication {
@@ -65,7 +67,7 @@ impl Publication {
     }
 
     /// Returns the publication with another snapshot and the same generations. A view uses it if its node gets other
-    /// resources than the rest of the group.
+    /// resources than the rest of the group. Waits and the status of parts follow a variant, but no new publication.
     #[must_use]
     pub fn variant(&self, snapshot: Snapshot) -> Self {
         Self {
@@ -115,6 +117,7 @@ impl Publication {
             generation,
             types,
             since: previous.map_or(generation, |p| p.since),
+            origins: Origins::default(),
         }
     }
 

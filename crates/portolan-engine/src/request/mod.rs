@@ -17,7 +17,7 @@ use portolan_core::{Name, ResourceType, ResourceTypes, Snapshot};
 use self::escape::escape;
 pub(crate) use self::limits::Load;
 use self::new_type::NewType;
-use crate::client::{Client, TypeState};
+use crate::client::{Client, Reopened, TypeState};
 use crate::config::Scope;
 use crate::message::Request;
 use crate::subscription::update::{InvalidName, SubscriptionUpdate};
@@ -102,14 +102,22 @@ impl Client {
             self.events.push_back(Event::WildcardDropped { type_url });
         }
         let SubscriptionUpdate { added, removed, .. } = change;
-        if change.wildcard_changed || !added.is_empty() || !removed.is_empty() {
-            self.events.push_back(Event::SubscriptionChanged {
-                type_url: type_url.clone(),
-                added: added.into_shared(),
-                removed,
-                wildcard: subscription.is_wildcard(),
-            });
+        if !change.wildcard_changed && added.is_empty() && removed.is_empty() {
+            return;
         }
+        let type_url = type_url.clone();
+        let added = added.into_shared();
+        let wildcard = subscription.is_wildcard();
+        if wildcard || !added.is_empty() {
+            self.types[at].activity.reopen(Reopened::ForNextTurn);
+            self.new_subscriptions.add(&type_url, &added);
+        }
+        self.events.push_back(Event::SubscriptionChanged {
+            type_url,
+            added,
+            removed,
+            wildcard,
+        });
     }
 }
 

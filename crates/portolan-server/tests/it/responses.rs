@@ -311,7 +311,7 @@ async fn c429_responses_are_not_compressed_even_if_the_client_accepts_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_source_receives_subscriptions_and_the_progress_of_responses() {
+async fn the_source_receives_subscriptions_nacks_and_settlements() {
     let source = TestSource::with_clusters(&[("a", b"1")]);
     let xds = server(&source);
     let mut client = Client::of_clusters(&xds, "n").await;
@@ -329,13 +329,12 @@ async fn the_source_receives_subscriptions_and_the_progress_of_responses() {
     });
     client.send(&rejection);
     client.assert_quiet().await;
-    let events = source.state().events.clone();
-    let expected = [
-        "subscription [] wildcard=true",
-        "1 sent",
-        "1 acked",
-        "2 sent",
-        "2 nacked bad cluster",
-    ];
+    // Each turn repeats the state of the client.
+    let mut events = source.state().events.clone();
+    events.dedup();
+    let mut settled = source.state().settled.clone();
+    settled.dedup();
+    let expected = ["subscription [] wildcard=true", "nacked bad cluster"];
     assert_eq!(events, expected);
+    assert_eq!(settled, [1, 2]);
 }

@@ -1,12 +1,13 @@
 //! A minimal source with one group. Each publication wakes all streams.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 
 use portolan_core::{
-    Announced, Delivery, DeliveryOutcome, Node, Peer, Publication, Resource, Settlement, Snapshot,
-    Source, StreamError, SubscriptionChange, TypeUrl, View, well_known,
+    Announced, Generation, Node, Peer, Publication, Resource, Snapshot, Source, StreamError,
+    SubscriptionChange, TurnEnd, TypeUrl, View, well_known,
 };
 use portolan_server::XdsServer;
 
@@ -25,7 +26,7 @@ pub(crate) struct State {
     pub(crate) handover: Option<bool>,
     /// The events that views received, in order.
     pub(crate) events: Vec<String>,
-    /// The generations on which views settled, in order.
+    /// The generation of each settled turn, in order.
     pub(crate) settled: Vec<u64>,
     /// The server whose status the views read when they settle, as a publisher does at the end of its wait.
     pub(crate) server: Option<XdsServer>,
@@ -97,7 +98,11 @@ impl Source for TestSource {
         let id = state.opened;
         state.views.insert(id, waker);
         let source = self.clone();
-        Ok(Box::new(TestView { id, source }))
+        Ok(Box::new(TestView {
+            id,
+            source,
+            loaded: Cell::new(None),
+        }))
     }
 
     fn announce(&self, budget: usize) -> Announced {
@@ -120,11 +125,15 @@ impl Source for TestSource {
 struct TestView {
     id: u64,
     source: TestSource,
+    loaded: Cell<Option<Generation>>,
 }
 
 impl View for TestView {
     fn load(&self) -> Option<Publication> {
-        self.source.state().publication.clone()
+        let publication = self.source.state().publication.clone();
+        self.loaded
+            .set(publication.as_ref().map(Publication::generation));
+        publication
     }
 
     fn group(&self) -> Option<Arc<str>> {
@@ -157,18 +166,14 @@ impl View for TestView {
         self.source.state().events.push(event);
     }
 
-    fn delivered(&mut self, delivery: &Delivery<'_>) {
-        let outcome = match delivery.outcome {
-            DeliveryOutcome::Nacked(reason) => format!("nacked {reason}"),
-            outcome => format!("{outcome:?}").to_lowercase(),
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        for (_, error) in turn.record.iter().flat_map(|record| &record.last_errors) {
+            self.source.state().events.push(format!("nacked {error}"));
+        }
+        let Some(generation) = self.loaded.get().filter(|_| turn.progress.is_settled) else {
+            return;
         };
-        let event = format!("{} {outcome}", delivery.generation.get());
-        self.source.state().events.push(event);
-    }
-
-    fn settled(&mut self, settlement: Settlement) {
-        let generation = settlement.generation().get();
-        self.source.state().settled.push(generation);
+        self.source.state().settled.push(generation.get());
         let server = self.source.state().server.clone();
         if let Some(server) = server {
             let unsettled = server.status().unsettled().count();

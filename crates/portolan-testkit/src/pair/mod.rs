@@ -10,10 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use portolan_core::{
-    Announced, Delivery, DeliveryOutcome, Peer, Settlement, Source, SubscriptionChange, TypeUrl,
-    View,
-};
+use portolan_core::{Announced, Peer, Source, SubscriptionChange, TypeUrl, View};
 use portolan_engine::internal::{Claims, Request, Response, Scope, Session, UnackedResources};
 use portolan_engine::{Event, ProtocolError};
 
@@ -411,21 +408,13 @@ impl<C: Client> Pair<C> {
         self.transcript.response(&response);
         let variant = self.client.variant();
         let types = self.setup.config.types();
-        if let Some(stream) = &mut self.stream {
-            if let Err(violated) = stream.invariants.check(variant, types, &response) {
-                panic!(
-                    "a response violates an invariant: {violated}\n{}",
-                    self.tail(40)
-                );
-            }
-            let (node, number) = (&self.setup.node, self.streams);
-            let (url, version) = (&response.type_url, &response.version);
-            let sent = DeliveryOutcome::Sent;
-            let generation = response.generation;
-            let delivery = Delivery::new(number, node, url, version, generation, sent);
-            if !stream.session.is_confirmation(&response) {
-                stream.view.delivered(&delivery);
-            }
+        if let Some(stream) = &mut self.stream
+            && let Err(violated) = stream.invariants.check(variant, types, &response)
+        {
+            panic!(
+                "a response violates an invariant: {violated}\n{}",
+                self.tail(40)
+            );
         }
         self.down.send(self.now, response);
     }
@@ -454,23 +443,12 @@ impl<C: Client> Pair<C> {
         submitted
     }
 
-    /// Collects the session's events, and passes the relevant ones to the source.
+    /// Collects the session's events, and passes the subscriptions to the source.
     fn collect_events(&mut self) {
         let Some(stream) = &mut self.stream else {
             return;
         };
         while let Some(event) = stream.session.poll_event() {
-            let node = &self.setup.node;
-            if let Some(delivery) = delivery(self.streams, node, &event) {
-                stream.view.delivered(&delivery);
-            }
-            if let Event::Settled {
-                generation,
-                rejecting,
-            } = event
-            {
-                stream.view.settled(Settlement::new(generation, rejecting));
-            }
             if let Event::SubscriptionChanged {
                 type_url,
                 added,
@@ -484,42 +462,6 @@ impl<C: Client> Pair<C> {
             self.events.push(event);
         }
     }
-}
-
-fn delivery<'a>(
-    stream: u64,
-    node: &'a portolan_core::Node,
-    event: &'a Event,
-) -> Option<Delivery<'a>> {
-    let (type_url, version, generation, outcome) = match event {
-        Event::Acked {
-            type_url,
-            version,
-            generation,
-            ..
-        } => (type_url, version, generation, DeliveryOutcome::Acked),
-        Event::Nacked {
-            type_url,
-            version,
-            generation,
-            message,
-            ..
-        } => (
-            type_url,
-            version,
-            generation,
-            DeliveryOutcome::Nacked(message),
-        ),
-        _ => return None,
-    };
-    Some(Delivery::new(
-        stream,
-        node,
-        type_url,
-        version,
-        *generation,
-        outcome,
-    ))
 }
 
 /// The type of a request, which is optional on a single-type stream.

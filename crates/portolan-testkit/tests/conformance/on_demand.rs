@@ -9,8 +9,8 @@ use portolan_cache::{
     OnDemandCache, OnDemandCacheReader, OnDemandCacheWriter, Resolution, Resolutions, SnapshotCache,
 };
 use portolan_core::{
-    Announced, Delivery, Node, NodeId, Peer, Publication, ResourceTypes, Settlement, Snapshot,
-    Source, StreamError, SubscriptionChange, View,
+    Announced, Node, NodeId, Peer, Publication, ResourceTypes, Snapshot, Source, StreamError,
+    SubscriptionChange, TurnEnd, View,
 };
 use portolan_testkit::conformance::{NODE, SourceUnderTest};
 
@@ -106,11 +106,7 @@ impl View for ResolvedView {
         resolve(&self.resolutions);
     }
 
-    fn delivered(&mut self, delivery: &Delivery<'_>) {
-        self.view.delivered(delivery);
-    }
-
-    fn settled(&mut self, settlement: Settlement) {
-        self.view.settled(settlement);
+    fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        self.view.turn_ended(turn);
     }
 }

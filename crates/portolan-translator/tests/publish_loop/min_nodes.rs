@@ -1,10 +1,14 @@
 //! A wait for a minimum number of nodes, and the text of its report.
 
 use std::assert_matches;
+use std::sync::Arc;
 use std::time::Duration;
 
+use portolan_core::internal::{
+    Blame, ClientProgress, GroupProgress, RejectedVersion, TypeProgress, ViewKey,
+};
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Delivery, DeliveryOutcome, DeliverySink, Node, Settlement, Version, ViewId};
+use portolan_core::{DeliverySink, RejectedResource, Resource, Settlement, ViewId};
 use portolan_translator::{Change, WaitError, WaitScope};
 use tokio::time::sleep;
 
@@ -24,14 +28,23 @@ impl Bed {
         self.stream_opens(view, group, node);
         self.publisher.flush().await.unwrap();
         let generation = self.generation(group);
-        let (group, node, view) = (group.to_owned(), Node::new(node), ViewId::new(view));
-        let (url, version) = (CLUSTER, Version::from("1"));
-        for outcome in [DeliveryOutcome::Sent, DeliveryOutcome::Nacked(message)] {
-            let delivery = Delivery::new(0, &node, &url, &version, generation, outcome);
-            self.tracker.delivered(&group, view, &delivery);
-        }
-        let settlement = Settlement::new(generation, true);
-        self.tracker.settled(&group, view, settlement);
+        let listed =
+            RejectedResource::new(CLUSTER, "x".into(), Blame::Invalid, Some(message.into()));
+        let mut clusters = TypeProgress::new(CLUSTER, None);
+        clusters.rejected.push(RejectedVersion {
+            listed,
+            version: Resource::builder(CLUSTER, "x", Vec::new()).build().unwrap(),
+            is_removed: false,
+        });
+        let mut client = ClientProgress::new(ViewKey::unique(), None);
+        client.types.push(clusters);
+        let progress = GroupProgress {
+            settlement: Some(Settlement::new(generation, true)),
+            client: Some(&Arc::new(client)),
+            ..GroupProgress::default()
+        };
+        self.tracker
+            .turn_ended(&group.to_owned(), ViewId::new(view), &progress);
     }
 
     async fn summary(&self, min_nodes: usize) -> String {

@@ -3,10 +3,10 @@ use std::mem;
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
-use portolan_core::internal::lock;
+use portolan_core::internal::{Origin, Origins, lock};
 use portolan_core::{
-    Announced, Delivery, Generation, Node, Peer, Publication, Settlement, Snapshot, Source,
-    StreamError, SubscriptionChange, View,
+    Announced, Generation, Node, Peer, Publication, Snapshot, Source, StreamError,
+    SubscriptionChange, View,
 };
 
 /// A custom source with one publication for all nodes. It records the events that it receives.
@@ -48,6 +48,12 @@ impl Own {
         let mut state = lock(&self.0);
         let held = state.publication.take();
         state.publication = held.map(|held| held.relabelled(snapshot));
+    }
+
+    pub(super) fn set_origin(&self, origin: Origin) {
+        let mut state = lock(&self.0);
+        let held = state.publication.take();
+        state.publication = held.map(|held| Origins::from_iter([origin]).attach_to(held));
     }
 
     pub(super) fn clear(&self) {
@@ -157,20 +163,6 @@ impl View for OwnView {
 
     fn subscription_changed(&mut self, change: &SubscriptionChange<'_>) {
         self.record(format!("subscribes {:?}", change.added));
-    }
-
-    fn delivered(&mut self, delivery: &Delivery<'_>) {
-        let (outcome, generation) = (delivery.outcome, delivery.generation.get());
-        self.record(format!("{outcome:?} of {generation}"));
-    }
-
-    fn settled(&mut self, settlement: Settlement) {
-        let rejecting = match settlement.is_rejecting() {
-            true => ", rejecting",
-            false => "",
-        };
-        let generation = settlement.generation().get();
-        self.record(format!("settled on {generation}{rejecting}"));
     }
 }
 

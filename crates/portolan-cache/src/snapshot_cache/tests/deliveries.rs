@@ -1,7 +1,8 @@
 use std::sync::Mutex;
 
+use portolan_core::internal::{Origins, SnapshotKind};
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{Delivery, DeliveryOutcome, DeliverySink, Generation, Settlement, ViewId};
+use portolan_core::{DeliverySink, Settlement, TurnEnd, TypeUrl, ViewId};
 
 use super::*;
 
@@ -25,13 +26,8 @@ impl DeliverySink<String> for Sink {
         self.note(group, view, &format!("opened by {}", node.id()));
     }
 
-    fn delivered(&self, group: &String, view: ViewId, delivery: &Delivery<'_>) {
-        let accepted = delivery.outcome == DeliveryOutcome::Acked;
-        assert!(accepted, "a panic in the sink");
-        self.note(group, view, &format!("acked by {}", delivery.stream));
-    }
-
     fn settled(&self, group: &String, view: ViewId, settlement: Settlement) {
+        assert!(!settlement.is_rejecting(), "a panic in the sink");
         let generation = settlement.generation().get();
         self.note(group, view, &format!("settled on {generation}"));
     }
@@ -49,31 +45,41 @@ fn cache_with(sinks: &[Arc<Sink>]) -> (Writer, Reader) {
     cache.split()
 }
 
-fn deliver(view: &mut dyn View, generation: Generation, outcome: DeliveryOutcome<'_>) {
-    let (node, version) = (Node::new("a"), "1".into());
-    view.delivered(&Delivery::new(
-        7, &node, &CLUSTER, &version, generation, outcome,
-    ));
+/// Ends a turn in which the client has answered all of the newest publication, or of a snapshot of this kind.
+fn settle(view: &dyn View, kind: SnapshotKind, nacked: &[TypeUrl]) {
+    let publication = view.load().unwrap();
+    let mut origins = Origins::of(&publication).as_slice().to_vec();
+    origins[0].kind = kind;
+    let snapshot = publication.snapshot();
+    let mut end = TurnEnd::new(snapshot, snapshot, Some(nacked));
+    end.progress.origins = &origins;
+    end.progress.is_settled = true;
+    view.turn_ended(&end);
 }
 
 #[test]
 fn a_sink_receives_all_events_of_a_view_in_order() {
     let sink = Arc::new(Sink::default());
     let (writer, reader) = cache_with(std::slice::from_ref(&sink));
-    let mut stream = Stream::open(&reader, "a");
-    let generation = writer.set(&key("a"), snapshot("1")).generation();
-    deliver(&mut *stream.view, generation, DeliveryOutcome::Acked);
-    stream.view.settled(Settlement::new(generation, false));
+    let stream = Stream::open(&reader, "a");
+    let _ = writer.set(&key("a"), snapshot("1"));
+    settle(&*stream.view, SnapshotKind::Model, &[]);
+    settle(&*stream.view, SnapshotKind::Model, &[]);
     drop(stream);
-    assert_eq!(
-        sink.events(),
-        [
-            "a/0 opened by a",
-            "a/0 acked by 7",
-            "a/0 settled on 1",
-            "a/0 closed"
-        ]
-    );
+    let expected = ["a/0 opened by a", "a/0 settled on 1", "a/0 closed"];
+    assert_eq!(sink.events(), expected);
+}
+
+#[test]
+fn a_settlement_counts_under_a_quarantine_but_not_on_a_substitute() {
+    let sink = Arc::new(Sink::default());
+    let (writer, reader) = cache_with(std::slice::from_ref(&sink));
+    let stream = Stream::open(&reader, "a");
+    let _ = writer.set(&key("a"), snapshot("1"));
+    settle(&*stream.view, SnapshotKind::Substitute, &[]);
+    assert_eq!(sink.events(), ["a/0 opened by a"]);
+    settle(&*stream.view, SnapshotKind::Quarantined, &[]);
+    assert_eq!(sink.events(), ["a/0 settled on 1"]);
 }
 
 #[test]
@@ -93,13 +99,12 @@ fn view_ids_are_unique_across_all_groups() {
 fn a_panic_in_a_sink_does_not_affect_other_sinks_or_events() {
     let sinks: [Arc<Sink>; 2] = Default::default();
     let (writer, reader) = cache_with(&sinks);
-    let mut stream = Stream::open(&reader, "a");
-    let generation = writer.set(&key("a"), snapshot("1")).generation();
+    let stream = Stream::open(&reader, "a");
+    let _ = writer.set(&key("a"), snapshot("1"));
     sinks.iter().for_each(|sink| drop(sink.events()));
-    let nacked = DeliveryOutcome::Nacked("no such filter");
-    deliver(&mut *stream.view, generation, nacked);
-    deliver(&mut *stream.view, generation, DeliveryOutcome::Acked);
+    settle(&*stream.view, SnapshotKind::Model, &[CLUSTER]);
+    settle(&*stream.view, SnapshotKind::Model, &[]);
     for sink in &sinks {
-        assert_eq!(sink.events(), ["a/0 acked by 7"]);
+        assert_eq!(sink.events(), ["a/0 settled on 1"]);
     }
 }

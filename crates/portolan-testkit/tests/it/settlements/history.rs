@@ -148,6 +148,7 @@ fn check(kind: Kind) {
     let count = seeds().len();
     let histories = histories(kind);
     let mut settlements = 0;
+    let mut early_acks = 0;
     let mut failures = Vec::new();
     for seed in seeds() {
         let history = seeded::value(&histories, seed);
@@ -155,6 +156,7 @@ fn check(kind: Kind) {
         let last = run.play(&history);
         let findings = run.oracle.take_findings();
         settlements += findings.settlements;
+        early_acks += findings.early_acks;
         let is_delta = matches!(
             kind,
             Kind::Envoy(EnvoyMux::Delta) | Kind::StaticListener(EnvoyMux::Delta)
@@ -181,7 +183,9 @@ fn check(kind: Kind) {
         failures.len(),
         failures[..failures.len().min(5)].join("\n")
     );
-    println!("{kind:?}: {settlements} true settlements in {count} histories");
+    println!(
+        "{kind:?}: {settlements} true settlements and {early_acks} earlier ACKs in {count} histories"
+    );
 }
 
 /// `last` is the publication on which the stream must settle in the end.

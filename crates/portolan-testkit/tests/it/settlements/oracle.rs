@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
-use portolan_core::internal::lock;
+use portolan_core::internal::{ClientProgress, Origin, Origins, SnapshotKind, ViewKey, lock};
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{
-    Announced, Generation, Node, Peer, Publication, ResourceSet, Settlement, Snapshot, Source,
-    StreamError, TurnEnd, TypeUrl, View,
+    Announced, Generation, Node, Peer, Publication, Resource, ResourceSet, Settlement, Snapshot,
+    Source, StreamError, TurnEnd, TypeUrl, View,
 };
 use portolan_testkit::TestSource;
 
@@ -27,6 +27,8 @@ pub(super) struct Oracle {
 pub(super) struct Findings {
     /// The number of settlements without a NACK.
     pub(super) settlements: usize,
+    /// The number of reports that a publication is ACKed although the stream has not settled on it.
+    pub(super) early_acks: usize,
     pub(super) false_acks: Vec<String>,
     /// The longest silence on the stream before the session reported an answer to a publication.
     pub(super) longest_silence: Duration,
@@ -83,6 +85,53 @@ impl Oracle {
             }
         }
     }
+
+    /// A wait reads the progress. For the newest publication that counts as ACKed, the client must have that or a later version of each
+    /// resource that it has used ever since.
+    fn compare_progress(&self, progress: &ClientProgress) {
+        let is_acked = |generation: Generation| {
+            progress.loaded() >= Some(generation)
+                && progress.types.iter().all(|of_type| {
+                    let mut delays = of_type.delays.iter().flat_map(|all| all.since.values());
+                    of_type.open_since > generation
+                        && of_type.rejected.is_empty()
+                        && delays.all(|since| *since > generation)
+                })
+        };
+        let published = lock(&self.published);
+        let Some(acked) = published.keys().rfind(|generation| is_acked(**generation)) else {
+            return;
+        };
+        lock(&self.findings).early_acks += 1;
+        let client = lock(&self.client);
+        let used = published
+            .range(*acked..)
+            .map(|(_, all)| client.kind.uses(all));
+        let used = Vec::from_iter(used);
+        for resource in &used[0] {
+            let url = resource.type_url();
+            let is_same =
+                |other: &&&Resource| other.type_url() == url && other.name() == resource.name();
+            let versions = used.iter().map(|all| all.iter().find(is_same));
+            let Some(versions) = Option::<Vec<_>>::from_iter(versions) else {
+                continue;
+            };
+            let applied = client.simulated.applied(url);
+            let found = applied.get(resource.name());
+            let has_version = |version: &&&Resource| {
+                found.is_some_and(|found| version.body() == found.as_bytes())
+            };
+            if !versions.iter().any(has_version) {
+                lock(&self.findings).false_acks.push(format!(
+                    "{acked:?} counts as ACKed at {:?}, but the {} {} is {found:?}",
+                    client.now,
+                    url.message_name(),
+                    resource.name(),
+                ));
+                return;
+            }
+        }
+    }
 }
 
 impl Source for Oracle {
@@ -94,6 +143,7 @@ impl Source for Oracle {
     ) -> Result<Box<dyn View>, StreamError> {
         Ok(Box::new(JudgedView {
             view: self.source.open(node, peer, waker)?,
+            key: ViewKey::unique(),
             oracle: self.clone(),
             answered: Mutex::default(),
         }))
@@ -111,6 +161,7 @@ impl Source for Oracle {
 #[derive(Debug)]
 struct JudgedView {
     view: Box<dyn View>,
+    key: ViewKey,
     oracle: Oracle,
     /// The last publication that the session has reported as answered.
     answered: Mutex<Option<Generation>>,
@@ -118,30 +169,38 @@ struct JudgedView {
 
 impl View for JudgedView {
     fn load(&self) -> Option<Publication> {
-        self.view.load()
+        let publication = self.view.load()?;
+        let origin = Origin {
+            view: self.key,
+            generation: publication.generation(),
+            kind: SnapshotKind::Model,
+            has_sinks: true,
+            foreign_types: None,
+        };
+        Some(Origins::from_iter([origin]).attach_to(publication))
     }
 
     fn history(&self, type_url: &TypeUrl) -> Vec<ResourceSet> {
         self.view.history(type_url)
     }
 
-    /// The status and `wait` read this report.
-    fn settled(&mut self, settlement: Settlement) {
-        lock(&self.oracle.findings).last_settlement = Some(settlement);
-        if !settlement.is_rejecting() {
-            lock(&self.oracle.findings).settlements += 1;
-            let published = lock(&self.oracle.published);
-            self.oracle
-                .compare("settled", &published[&settlement.generation()]);
-        }
-    }
-
-    /// Rollouts, commands and the history read this one, which does not wait for delayed removals.
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        for progress in turn.progress.clients {
+            self.oracle.compare_progress(progress);
+        }
         let Some(record) = turn.record else {
             return;
         };
-        if matches!(turn.nacked, Some([])) && record.delayed_updates.is_empty() {
+        if turn.progress.is_settled {
+            let is_rejecting = !matches!(turn.nacked, Some([]));
+            let mut findings = lock(&self.oracle.findings);
+            findings.last_settlement = Some(Settlement::new(record.generation, is_rejecting));
+            findings.settlements += usize::from(!is_rejecting);
+        }
+        // This includes each settlement. Rollouts, commands and the history do not wait for delayed removals.
+        if matches!(turn.nacked, Some([]))
+            && (turn.progress.is_settled || record.delayed_updates.is_empty())
+        {
             self.oracle.compare("ACKed", turn.loaded);
         }
         let mut answered = lock(&self.answered);

@@ -5,10 +5,9 @@ use std::task::Waker;
 
 use portolan_core::well_known::{CLUSTER, ENDPOINT};
 use portolan_core::{
-    Announced, Delivery, DeliveryOutcome, Node, Peer, Publication, Source, StreamError,
-    SubscriptionChange, View,
+    Announced, Node, Peer, Publication, Source, StreamError, SubscriptionChange, View,
 };
-use portolan_testkit::{Pair, PlainClient, TestSource, fixture};
+use portolan_testkit::{Pair, PlainClient, TestSource};
 
 /// A source that records its notifications.
 #[derive(Clone, Debug, Default)]
@@ -64,20 +63,6 @@ impl View for RecorderView {
             .expect("no other thread panicked")
             .push(line);
     }
-
-    fn delivered(&mut self, delivery: &Delivery<'_>) {
-        let outcome = match delivery.outcome {
-            DeliveryOutcome::Sent => "sent".to_owned(),
-            DeliveryOutcome::Acked => "acked".to_owned(),
-            DeliveryOutcome::Nacked(why) => format!("nacked: {why}"),
-            _ => return,
-        };
-        let line = format!("{} of {}", outcome, delivery.generation.get());
-        self.notifications
-            .lock()
-            .expect("no other thread panicked")
-            .push(line);
-    }
 }
 
 #[test]
@@ -126,24 +111,4 @@ fn a_legacy_wildcard_is_notified_as_a_wildcard() {
         pair.drive();
         assert_eq!(source.take(), ["+[] -[] wildcard=true"]);
     }
-}
-
-#[test]
-fn acks_and_nacks_are_notified_with_their_publication() {
-    let source = Recorder::default();
-    source.inner.put([fixture::static_cluster("a")]);
-    let mut pair = Pair::new(PlainClient::delta(), &source);
-    pair.client.subscribe(&CLUSTER, []);
-    pair.drive();
-    source.inner.put([fixture::static_cluster("a").bad()]);
-    pair.drive();
-    assert_eq!(
-        source.take()[1..],
-        [
-            "sent of 1",
-            "acked of 1",
-            "sent of 2",
-            "nacked: cannot apply a of 2"
-        ]
-    );
 }

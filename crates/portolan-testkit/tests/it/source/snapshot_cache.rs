@@ -5,9 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use portolan_cache::{SnapshotCache, SnapshotCacheReader, SnapshotCacheWriter};
 use portolan_core::well_known::CLUSTER;
-use portolan_core::{
-    Delivery, DeliveryOutcome, DeliverySink, Node, NodeId, Published, Snapshot, ViewId,
-};
+use portolan_core::{DeliverySink, Node, NodeId, Published, Settlement, Snapshot, ViewId};
 use portolan_testkit::fixture::Fixture;
 use portolan_testkit::{EnvoyClient, EnvoyMux, Pair, PlainClient, Setup, fixture};
 
@@ -114,13 +112,13 @@ fn a_publication_reaches_all_hundred_streams_of_a_group() {
 struct Sink(Mutex<Vec<String>>);
 
 impl DeliverySink<String> for Sink {
-    fn delivered(&self, group: &String, _: ViewId, delivery: &Delivery<'_>) {
-        let outcome = match delivery.outcome {
-            DeliveryOutcome::Acked => "acked",
-            DeliveryOutcome::Nacked(_) => "nacked",
-            _ => return,
+    fn settled(&self, group: &String, _: ViewId, settlement: Settlement) {
+        let outcome = if settlement.is_rejecting() {
+            "nacked"
+        } else {
+            "acked"
         };
-        let line = format!("{group} {outcome} {}", delivery.generation.get());
+        let line = format!("{group} {outcome} {}", settlement.generation().get());
         self.0.lock().expect("no other thread panicked").push(line);
     }
 }

@@ -3,7 +3,6 @@
 use portolan_analysis::pieces::Piece;
 use portolan_core::{Generation, Name, Resource, Snapshot};
 
-use crate::delivery_tracker::wait::outcome::Rejection;
 use crate::resource_types::{Key, Types};
 
 /// The published result of a part: the resources that it adds, and its value, which other parts put into their resources.
@@ -79,11 +78,4 @@ pub(crate) struct Culprit {
     pub(crate) after: Option<Generation>,
     /// Whether all publications of the window were known.
     pub(crate) is_final: bool,
-}
-
-/// The role of a part's output in a NACK that keeps it from a client.
-pub(crate) enum NackAttribution<'a> {
-    Caused(&'a Rejection),
-    /// Another result can be the cause. The message is `None` if it is unknown, or if it may concern another tenant's member.
-    Suspected(Option<&'a Rejection>),
 }

@@ -4,8 +4,11 @@ mod replies;
 
 use std::collections::BTreeSet;
 
+use portolan_core::internal::{
+    Blame, ClientProgress, RejectedVersion, TypeNack, TypeProgress, ViewKey,
+};
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_core::{TypeUrl, Version};
+use portolan_core::{RejectedResource, Resource, TypeUrl};
 use proptest::prelude::*;
 
 use super::*;
@@ -32,10 +35,27 @@ fn settle(tracker: &Tracker, view: u64, number: u64, rejecting: bool) {
     tracker.settled(&"g", ViewId::new(view), settlement);
 }
 
-fn deliver(tracker: &Tracker, view: u64, type_url: &TypeUrl, outcome: DeliveryOutcome<'_>) {
-    let (node, version) = (Node::default(), Version::from("v"));
-    let delivery = Delivery::new(0, &node, type_url, &version, generation(1), outcome);
-    tracker.delivered(&"g", ViewId::new(view), &delivery);
+/// The progress in a type whose resource `x` is invalid.
+fn rejecting(url: TypeUrl, message: Option<&str>) -> TypeProgress {
+    let message = message.map(Arc::from);
+    let mut progress = TypeProgress::new(url.clone(), None);
+    progress.rejected.push(RejectedVersion {
+        listed: RejectedResource::new(url.clone(), "x".into(), Blame::Invalid, message),
+        version: Resource::builder(url, "x", Vec::new()).build().unwrap(),
+        is_removed: false,
+    });
+    progress
+}
+
+fn settle_rejecting(tracker: &Tracker, view: u64, number: u64, types: Vec<TypeProgress>) {
+    let mut client = ClientProgress::new(ViewKey::unique(), None);
+    client.types = types;
+    let progress = GroupProgress {
+        settlement: Some(Settlement::new(generation(number), true)),
+        client: Some(&Arc::new(client)),
+        ..GroupProgress::default()
+    };
+    tracker.turn_ended(&"g", ViewId::new(view), &progress);
 }
 
 fn begin(tracker: &Tracker, number: u64) -> Wait<'_, &'static str> {
@@ -58,7 +78,7 @@ fn nacked(rejections: &[(&TypeUrl, &str)]) -> NodeOutcome {
     let rejections = rejections.iter();
     NodeOutcome::Nacked {
         rejections: rejections
-            .map(|(url, text)| Rejection::new((*url).clone(), text))
+            .map(|(url, text)| Rejection::new((*url).clone(), *text))
             .collect(),
     }
 }
@@ -102,8 +122,7 @@ fn a_node_that_skips_the_publication_is_superseded() {
     let tracker = Tracker::new();
     open(&tracker, 1, "a");
     let wait = begin(&tracker, 3);
-    deliver(&tracker, 1, &CLUSTER, DeliveryOutcome::Nacked("no"));
-    settle(&tracker, 1, 5, true);
+    settle_rejecting(&tracker, 1, 5, vec![rejecting(CLUSTER, Some("no"))]);
     assert!(is_over(&wait));
     let expected = NodeOutcome::Superseded {
         by: generation(5),
@@ -133,13 +152,12 @@ fn a_nack_on_one_stream_makes_the_node_nacked() {
     }
     let wait = begin(&tracker, 3);
     settle(&tracker, 1, 3, false);
-    deliver(
+    settle_rejecting(
         &tracker,
         2,
-        &CLUSTER,
-        DeliveryOutcome::Nacked("no such filter"),
+        3,
+        vec![rejecting(CLUSTER, Some("no such filter"))],
     );
-    settle(&tracker, 2, 3, true);
     assert!(is_over(&wait));
     settle(&tracker, 3, 4, false);
     assert_eq!(end(wait)["a"], nacked(&[(&CLUSTER, "no such filter")]));
@@ -266,48 +284,32 @@ fn a_skipped_group_does_not_delay_the_wait() {
 }
 
 #[test]
-fn a_nack_followed_by_an_ack_is_not_reported() {
+fn a_settlement_keeps_the_last_nacks_of_the_types_that_it_rejects() {
     let tracker = Tracker::new();
     open(&tracker, 1, "a");
-    deliver(&tracker, 1, &CLUSTER, DeliveryOutcome::Nacked("old"));
-    deliver(&tracker, 1, &CLUSTER, DeliveryOutcome::Nacked("new"));
-    deliver(
-        &tracker,
-        1,
-        &LISTENER,
-        DeliveryOutcome::Nacked("port in use"),
-    );
-    deliver(&tracker, 1, &LISTENER, DeliveryOutcome::Acked);
-    settle(&tracker, 1, 1, true);
+    let with_nack = |mut progress: TypeProgress, message: &str| {
+        progress.last_nack = Some(TypeNack {
+            message: message.into(),
+            sent_in: generation(1),
+            is_decisive: false,
+        });
+        progress
+    };
+    let clusters = with_nack(rejecting(CLUSTER, None), "new");
+    let listeners = with_nack(TypeProgress::new(LISTENER, None), "port in use");
+    settle_rejecting(&tracker, 1, 1, vec![clusters, listeners]);
     assert_eq!(end(begin(&tracker, 1))["a"], nacked(&[(&CLUSTER, "new")]));
 
-    // In delta the rejected cluster may still be rejected, although other clusters were ACKed.
-    deliver(&tracker, 1, &CLUSTER, DeliveryOutcome::Acked);
-    settle(&tracker, 1, 2, true);
-    let both = nacked(&[(&CLUSTER, "new"), (&LISTENER, "port in use")]);
-    assert_eq!(end(begin(&tracker, 2))["a"], both);
+    let corrected = GroupProgress {
+        client: Some(&Arc::new(ClientProgress::new(ViewKey::unique(), None))),
+        ..GroupProgress::default()
+    };
+    tracker.turn_ended(&"g", ViewId::new(1), &corrected);
+    assert_eq!(end(begin(&tracker, 1))["a"], nacked(&[(&CLUSTER, "new")]));
 
     settle(&tracker, 1, 3, false);
     settle(&tracker, 1, 4, true);
     assert_eq!(end(begin(&tracker, 4))["a"], nacked(&[]));
-}
-
-#[test]
-fn the_number_of_nacks_per_stream_is_limited() {
-    let tracker = Tracker::new();
-    open(&tracker, 1, "a");
-    for number in 0..100 {
-        let type_url = TypeUrl::from(format!("type.googleapis.com/acme.v1.T{number}"));
-        deliver(&tracker, 1, &type_url, DeliveryOutcome::Nacked("no"));
-    }
-    settle(&tracker, 1, 1, true);
-    match end(begin(&tracker, 1)).remove("a") {
-        Some(NodeOutcome::Nacked { rejections }) => {
-            assert_eq!(rejections.len(), 8);
-            assert_eq!(rejections[7].type_url().message_name(), "acme.v1.T99");
-        }
-        other => panic!("{other:?}"),
-    }
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! The reply of one node to the result of a part, after a sequence of events of its stream.
+//! The reply of one node to the result of a part, for a given progress of its stream.
 
 use portolan_analysis::pieces::Piece;
-use portolan_core::internal::{Blame, DeliveryRecord, WaitingHost};
+use portolan_core::Snapshot;
+use portolan_core::internal::{Checkpoint, NackedResource, Substitute};
 use portolan_core::well_known::ROUTE;
-use portolan_core::{RejectedResource, Resource, Snapshot};
 
 use super::*;
 use crate::delivery_tracker::CountedNacks;
@@ -75,52 +75,74 @@ fn set_unaffected(tracker: &Tracker, settled: u64, through: u64) {
     tracker.woken_selectively(&"g", VIEW, &unaffected);
 }
 
-/// A tracker whose only node has ACKed these types, and has settled on publication 4.
-fn settled_with(types: &[TypeUrl]) -> Tracker {
+/// A tracker whose only node has settled on publication 4.
+fn settled() -> Tracker {
     let tracker = Tracker::new();
     open(&tracker, 1, "a");
-    for type_url in types {
-        deliver(&tracker, 1, type_url, DeliveryOutcome::Acked);
-    }
     settle(&tracker, 1, 4, false);
     tracker
 }
 
-fn nack(tracker: &Tracker, number: u64, type_url: &TypeUrl, message: &str) {
-    let node = Node::default();
-    let version = Version::from("v");
-    let outcome = DeliveryOutcome::Nacked(message);
-    let delivery = Delivery::new(0, &node, type_url, &version, generation(number), outcome);
-    tracker.delivered(&"g", VIEW, &delivery);
-}
-
-/// A record in which the resource `x` of a type is in a NACKed response.
-fn rejecting(type_url: TypeUrl, blame: Blame, message: &str) -> DeliveryRecord {
-    let resource = RejectedResource::new(type_url, "x".into(), blame, Some(message.into()));
-    DeliveryRecord {
-        rejected: vec![resource],
-        ..DeliveryRecord::default()
+/// Each publication has one turn.
+fn turn(number: u64) -> Checkpoint {
+    Checkpoint {
+        turn: number,
+        generation: generation(number),
     }
 }
 
-fn unanswered(type_url: TypeUrl, mut record: DeliveryRecord) -> DeliveryRecord {
-    record.unanswered.push(type_url);
-    record
+/// A type that the client has answered through this publication.
+fn answered(url: TypeUrl, number: u64) -> TypeProgress {
+    let mut progress = TypeProgress::new(url, Some(turn(number)));
+    progress.has_acked = true;
+    progress
 }
 
-fn report(tracker: &Tracker, number: u64, record: &DeliveryRecord) {
-    let snapshot = Snapshot::empty();
-    let mut turn = TurnEnd::new(&snapshot, &snapshot, None);
-    turn.record = Some(record);
-    tracker.answered(&"g", VIEW, generation(number), &turn);
+/// A client has the resource of publication 4, and has NACKed its versions from `first` through `newest`.
+fn invalid(first: u64, newest: u64, message: &str) -> NackedResource {
+    NackedResource {
+        kept: Some(turn(4)),
+        first: turn(first),
+        acked: Some(generation(4)),
+        newest: Some(generation(newest)),
+        substitute: None,
+        waiting_hosts: BTreeMap::new(),
+        released_hosts: Vec::new(),
+        message: Some(message.into()),
+        is_cause: true,
+        doubted_after: None,
+        may_be_retried: false,
+    }
 }
 
-fn report_without_model(tracker: &Tracker, number: u64, record: &DeliveryRecord) {
-    let snapshot = Snapshot::empty();
-    let mut turn = TurnEnd::new(&snapshot, &snapshot, None);
-    turn.record = Some(record);
-    turn.lacks_model = true;
-    tracker.answered(&"g", VIEW, generation(number), &turn);
+/// The progress after the turn of a publication.
+fn client(number: u64, types: Vec<TypeProgress>) -> ClientProgress {
+    let mut client = ClientProgress::new(ViewKey::unique(), Some(turn(number)));
+    client.types = types;
+    client.has_own_nack = true;
+    client
+}
+
+/// The progress of a client that has answered a publication, and rejects the resource `x`.
+fn with_nack(number: u64, url: TypeUrl, nack: NackedResource) -> ClientProgress {
+    let mut progress = answered(url, number);
+    progress.nacked.insert("x".into(), nack);
+    client(number, vec![progress])
+}
+
+fn report(tracker: &Tracker, client: ClientProgress) {
+    let progress = GroupProgress {
+        client: Some(&Arc::new(client)),
+        ..GroupProgress::default()
+    };
+    tracker.turn_ended(&"g", VIEW, &progress);
+}
+
+/// A tracker whose only node has settled on publication 4, and has then reported this progress.
+fn reporting(client: ClientProgress) -> Tracker {
+    let tracker = settled();
+    report(&tracker, client);
+    tracker
 }
 
 fn reply(tracker: &Tracker, output: PartOutput<'_>, translator: &Translator) -> String {
@@ -176,32 +198,6 @@ fn reply_to_any_route(tracker: &Tracker, since: u64) -> String {
     reply(tracker, output, &Translator::new(false))
 }
 
-#[test]
-fn a_nack_with_another_message_replaces_the_first_and_notifies_all_watches() {
-    let tracker = settled_with(&[CLUSTER]);
-    let changes = tracker.subscribe();
-    report(&tracker, 5, &rejecting(CLUSTER, Blame::Invalid, "port"));
-    let after_first_nack = *changes.borrow();
-
-    report(&tracker, 6, &rejecting(CLUSTER, Blame::Invalid, "port"));
-    assert_eq!(*changes.borrow(), after_first_nack);
-
-    report(&tracker, 7, &rejecting(CLUSTER, Blame::Invalid, "name"));
-    assert_eq!(*changes.borrow(), after_first_nack + 1);
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 7), "NACKed: name");
-    // The client still runs the cluster of publication 4, so it lacks the value of 5 too.
-    let cluster = Piece::whole(&CLUSTER, "x");
-    assert_eq!(reply_to_value(&tracker, cluster, 5), "NACKed: name");
-}
-
-#[test]
-fn a_message_that_may_concern_another_resource_does_not_replace_the_first() {
-    let tracker = settled_with(&[CLUSTER]);
-    report(&tracker, 5, &rejecting(CLUSTER, Blame::Invalid, "port"));
-    report(&tracker, 6, &rejecting(CLUSTER, Blame::Suspect, "name"));
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "NACKed: port");
-}
-
 /// Whether a verdict would count the NACK of `x` for a change of this publication.
 fn is_final_nack(tracker: &Tracker, since: u64) -> bool {
     let translator = Translator {
@@ -220,138 +216,128 @@ fn is_final_nack(tracker: &Tracker, since: u64) -> bool {
     reply(tracker, output, &translator).starts_with("NACKed")
 }
 
-#[test]
-fn the_equal_nack_of_another_resource_is_no_verdict_on_a_correction() {
-    let tracker = settled_with(&[ROUTE]);
-    report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
-    assert!(is_final_nack(&tracker, 5));
-    let mut other = unanswered(ROUTE, rejecting(ROUTE, Blame::Invalid, "regex"));
-    other.rejected[0].name = "y".into();
-    report(&tracker, 6, &other);
-    assert!(!is_final_nack(&tracker, 6));
+fn host(name: &str) -> Piece {
+    Piece::whole(&ROUTE, "x").with_member(name)
 }
 
 #[test]
-fn a_suspect_that_becomes_invalid_through_a_later_change_does_not_blame_the_earlier_one() {
-    for (invalid_in, is_blamed) in [(5, true), (9, false)] {
-        let tracker = settled_with(&[ROUTE]);
-        report(&tracker, 5, &rejecting(ROUTE, Blame::Suspect, "regex"));
-        report(
-            &tracker,
-            invalid_in,
-            &rejecting(ROUTE, Blame::Invalid, "regex"),
-        );
-        assert_eq!(is_final_nack(&tracker, 5), is_blamed);
+fn only_a_setback_makes_the_watches_read_the_live_parts_again() {
+    let tracker = settled();
+    let changes = tracker.subscribe();
+    let before = *changes.borrow();
+    for (setbacks, expected) in [(0, 0), (1, 1), (1, 1), (2, 2)] {
+        let mut progress = client(5, Vec::new());
+        progress.setbacks = setbacks;
+        report(&tracker, progress);
+        assert_eq!(*changes.borrow() - before, expected);
     }
 }
 
 #[test]
-fn the_nack_of_an_older_snapshot_is_no_verdict_on_a_correction_that_waits_for_the_store() {
-    let tracker = settled_with(&[ROUTE]);
-    let nack = rejecting(ROUTE, Blame::Invalid, "regex");
-    report(&tracker, 5, &nack);
-    report_without_model(&tracker, 6, &nack);
-    assert!(!is_final_nack(&tracker, 6));
-    report(&tracker, 6, &nack);
-    assert!(is_final_nack(&tracker, 6));
-}
-
-#[test]
-fn a_correction_that_is_a_mere_suspect_has_no_verdict() {
-    let tracker = settled_with(&[ROUTE]);
-    report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
-    report(&tracker, 6, &rejecting(ROUTE, Blame::Suspect, "regex"));
-    assert!(is_final_nack(&tracker, 5) && !is_final_nack(&tracker, 6));
-    report(&tracker, 6, &rejecting(ROUTE, Blame::Invalid, "regex"));
-    assert!(is_final_nack(&tracker, 6));
-}
-
-#[test]
-fn an_applied_resource_ends_its_nack_unless_steering_withholds_the_model() {
-    let tracker = settled_with(&[CLUSTER]);
-    report(&tracker, 5, &rejecting(CLUSTER, Blame::Invalid, "port"));
-    let applied = unanswered(CLUSTER, rejecting(CLUSTER, Blame::Applied, "other"));
-    report_without_model(&tracker, 5, &applied);
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "NACKed: port");
-    report(&tracker, 6, &applied);
-    // The other snapshot may have taken the cluster, so the client must answer it again.
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "pending");
-    report(&tracker, 6, &rejecting(CLUSTER, Blame::Applied, "other"));
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "ACKed");
+fn a_nack_concerns_the_changes_between_the_kept_and_the_newest_nacked_version() {
+    let tracker = reporting(with_nack(7, CLUSTER, invalid(6, 6, "name")));
+    let reply = |since| reply_to_value(&tracker, Piece::whole(&CLUSTER, "x"), since);
+    assert_eq!(
+        [4, 5, 6].map(reply),
+        ["ACKed", "NACKed: name", "NACKed: name"]
+    );
 }
 
 #[test]
 fn a_nack_does_not_count_for_a_version_that_the_client_has_not_answered() {
-    let tracker = settled_with(&[CLUSTER]);
-    let record = rejecting(CLUSTER, Blame::Invalid, "port");
-    report(&tracker, 5, &record);
-    report(&tracker, 6, &unanswered(CLUSTER, record.clone()));
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 6), "pending");
-    report(&tracker, 6, &record);
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 6), "NACKed: port");
-}
-
-#[test]
-fn a_nack_lasts_until_the_client_answers_the_next_version() {
-    let tracker = settled_with(&[CLUSTER]);
-    report(&tracker, 5, &rejecting(CLUSTER, Blame::Invalid, "port"));
-    report(&tracker, 6, &unanswered(CLUSTER, DeliveryRecord::default()));
+    let mut progress = with_nack(5, CLUSTER, invalid(5, 5, "port"));
+    progress.model_turn = Some(turn(6));
+    progress.types[0].is_open = true;
+    let tracker = reporting(progress);
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "NACKed: port");
-    report(&tracker, 6, &DeliveryRecord::default());
-    assert_eq!(reply_to_resource(&tracker, CLUSTER, 5), "ACKed");
+    assert_eq!(reply_to_resource(&tracker, CLUSTER, 6), "pending");
 }
 
 #[test]
-fn a_delayed_resource_is_pending_until_the_client_answers_its_type() {
-    let tracker = settled_with(&[ROUTE]);
-    let mut delaying = DeliveryRecord::default();
-    delaying.delayed_updates.push((ROUTE, "x".into()));
-    report(&tracker, 5, &delaying);
-    assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "pending");
-    report(&tracker, 6, &unanswered(ROUTE, DeliveryRecord::default()));
-    assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "pending");
-    report(&tracker, 6, &DeliveryRecord::default());
-    assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "ACKed");
-}
-
-/// A record in which only the virtual host `web` of the route configuration `x` waits.
-fn with_waiting_host(mut record: DeliveryRecord) -> DeliveryRecord {
-    record.delayed_updates.push((ROUTE, "x".into()));
-    record.waiting_hosts.push(WaitingHost {
-        route_configuration: "x".into(),
-        name: "web".into(),
-        cluster: "slow".into(),
-    });
-    record
+fn the_equal_nack_of_another_resource_is_no_verdict_on_a_correction() {
+    let mut progress = with_nack(6, ROUTE, invalid(5, 5, "regex"));
+    let other = invalid(6, 6, "regex");
+    progress.types[0].nacked.insert("y".into(), other);
+    let tracker = reporting(progress);
+    assert!(is_final_nack(&tracker, 5) && !is_final_nack(&tracker, 6));
 }
 
 #[test]
-fn a_waiting_host_is_pending_until_the_client_answers_its_new_version() {
-    let tracker = settled_with(&[ROUTE]);
-    let replies = || {
-        let host = |name| reply_to_value(&tracker, Piece::whole(&ROUTE, "x").with_member(name), 5);
-        [
-            host("web"),
-            host("shop"),
-            reply_to_resource(&tracker, ROUTE, 5),
-            reply_to_any_route(&tracker, 5),
-        ]
+fn a_later_reason_of_a_nack_does_not_blame_the_culprit_of_the_earlier_one() {
+    let tracker = reporting(with_nack(5, ROUTE, invalid(5, 5, "regex")));
+    assert!(is_final_nack(&tracker, 5));
+    report(&tracker, with_nack(9, ROUTE, invalid(9, 9, "regex")));
+    assert!(!is_final_nack(&tracker, 5));
+}
+
+#[test]
+fn a_nack_is_no_verdict_on_a_version_that_may_still_be_valid() {
+    let nack = invalid(5, 6, "regex");
+    let is_final = |nack| is_final_nack(&reporting(with_nack(6, ROUTE, nack)), 6);
+    assert!(is_final(nack.clone()));
+    let waits_for_the_store = NackedResource {
+        substitute: Some(Snapshot::empty()),
+        ..nack.clone()
     };
-    report(&tracker, 5, &with_waiting_host(DeliveryRecord::default()));
-    assert_eq!(replies(), ["pending", "ACKed", "pending", "pending"]);
-    report(&tracker, 5, &unanswered(ROUTE, DeliveryRecord::default()));
-    assert_eq!(replies(), ["pending", "ACKed", "pending", "pending"]);
-    report(&tracker, 5, &DeliveryRecord::default());
-    assert_eq!(replies(), ["ACKed"; 4]);
+    let is_mere_suspect = NackedResource {
+        doubted_after: Some(generation(5)),
+        ..nack.clone()
+    };
+    let is_retried = NackedResource {
+        may_be_retried: true,
+        ..nack
+    };
+    let doubtful = [waits_for_the_store, is_mere_suspect, is_retried];
+    assert_eq!(doubtful.map(is_final), [false; 3]);
+}
+
+#[test]
+fn a_result_that_steering_has_taken_needs_an_answer_after_that_turn() {
+    for (answered_in, expected) in [(5, "pending"), (7, "ACKed")] {
+        let mut progress = client(7, vec![answered(CLUSTER, answered_in)]);
+        progress.substitute = Some(Substitute {
+            snapshot: Snapshot::empty(),
+            turn: 6,
+            is_current: false,
+            is_acked: false,
+        });
+        let tracker = reporting(progress);
+        assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), expected);
+    }
+}
+
+#[test]
+fn a_delayed_or_requested_resource_is_behind_its_type() {
+    for (last, expected) in [(Some(turn(4)), "ACKed"), (None, "pending")] {
+        let mut routes = answered(ROUTE, 5);
+        routes.behind.insert("x".into(), last);
+        let tracker = reporting(client(5, vec![routes]));
+        assert_eq!(reply_to_resource(&tracker, ROUTE, 4), expected);
+        assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "pending");
+    }
+}
+
+#[test]
+fn a_waiting_host_keeps_its_whole_resource_pending_but_no_neighbour() {
+    let mut routes = answered(ROUTE, 5);
+    let hosts = [("web".into(), Some(turn(4)))];
+    routes.waiting_hosts.insert("x".into(), hosts.into());
+    let tracker = reporting(client(5, vec![routes]));
+    assert_eq!(reply_to_value(&tracker, host("web"), 5), "pending");
+    assert_eq!(reply_to_value(&tracker, host("shop"), 5), "ACKed");
+    assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "pending");
+    assert_eq!(reply_to_any_route(&tracker, 5), "pending");
 }
 
 #[test]
 fn a_host_whose_wait_ends_in_a_nacked_response_is_a_suspect_beside_its_changed_neighbour() {
-    let tracker = settled_with(&[ROUTE]);
-    report(&tracker, 5, &with_waiting_host(DeliveryRecord::default()));
-    nack(&tracker, 6, &ROUTE, "regex");
-    report(&tracker, 6, &rejecting(ROUTE, Blame::Invalid, "regex"));
-    let host = |name| Piece::whole(&ROUTE, "x").with_member(name);
+    let nack = NackedResource {
+        kept: Some(turn(5)),
+        waiting_hosts: [("web".into(), Some(turn(4)))].into(),
+        released_hosts: vec!["web".into()],
+        ..invalid(6, 6, "regex")
+    };
+    let tracker = reporting(with_nack(6, ROUTE, nack));
     assert_eq!(reply_to_value(&tracker, host("web"), 5), "withheld");
     assert_eq!(reply_to_value(&tracker, host("shop"), 6), "withheld");
     assert_eq!(reply_to_value(&tracker, host("blog"), 5), "ACKed");
@@ -359,19 +345,17 @@ fn a_host_whose_wait_ends_in_a_nacked_response_is_a_suspect_beside_its_changed_n
 
 #[test]
 fn a_starting_client_has_not_acked_a_type_that_it_has_not_requested() {
-    let tracker = settled_with(&[]);
-    report(&tracker, 5, &unanswered(CLUSTER, DeliveryRecord::default()));
+    let mut clusters = answered(CLUSTER, 4);
+    clusters.is_open = true;
+    let tracker = reporting(client(5, vec![clusters.clone()]));
     assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "pending");
-    deliver(&tracker, 1, &ROUTE, DeliveryOutcome::Acked);
+    report(&tracker, client(5, vec![clusters, answered(ROUTE, 5)]));
     assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "ACKed");
 }
 
 #[test]
 fn a_nacked_virtual_host_blocks_only_the_hosts_that_changed_since_the_last_ack() {
-    let tracker = settled_with(&[ROUTE]);
-    nack(&tracker, 5, &ROUTE, "regex");
-    report(&tracker, 5, &rejecting(ROUTE, Blame::Invalid, "regex"));
-    let host = |name| Piece::whole(&ROUTE, "x").with_member(name);
+    let tracker = reporting(with_nack(5, ROUTE, invalid(5, 5, "regex")));
     assert_eq!(reply_to_value(&tracker, host("shop"), 5), "NACKed: regex");
     assert_eq!(reply_to_value(&tracker, host("blog"), 6), "withheld");
     assert_eq!(reply_to_value(&tracker, host("blog"), 4), "ACKed");
@@ -379,27 +363,38 @@ fn a_nacked_virtual_host_blocks_only_the_hosts_that_changed_since_the_last_ack()
 
 #[test]
 fn a_nack_without_a_known_cause_has_its_message_only_in_groups_without_named_pieces() {
-    let tracker = settled_with(&[ROUTE]);
-    report(&tracker, 5, &rejecting(ROUTE, Blame::Suspect, "regex"));
+    let suspect = NackedResource {
+        is_cause: false,
+        ..invalid(5, 5, "regex")
+    };
+    let tracker = reporting(with_nack(5, ROUTE, suspect));
     assert_eq!(reply_to_resource(&tracker, ROUTE, 5), "withheld");
     assert_eq!(reply_to_any_route(&tracker, 5), "NACKed: regex");
 }
 
 #[test]
 fn all_results_are_pending_while_a_stream_rejects_an_unknown_resource() {
-    let tracker = settled_with(&[CLUSTER]);
+    let tracker = settled();
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), "ACKed");
     settle(&tracker, 1, 5, true);
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), "pending");
+
+    let mut resumed = with_nack(5, ROUTE, invalid(5, 5, "regex"));
+    report(&tracker, resumed.clone());
+    assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), "ACKed");
+    resumed.has_own_nack = false;
+    report(&tracker, resumed);
+    assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), "pending");
 }
 
-/// Whether the part with the resource `x` counts a node that has settled, then NACKs clusters and disconnects without a record.
-fn is_missed_after_last_nacks(messages: &[&str], type_url: TypeUrl) -> bool {
-    let tracker = settled_with(&[CLUSTER, ROUTE]);
-    for message in messages {
-        nack(&tracker, 4, &CLUSTER, message);
-    }
-    assert_eq!(reply_to_resource(&tracker, type_url.clone(), 4), "ACKed");
+/// Whether the part with the resource `x` counts a node that has settled, then NACKs clusters and disconnects without a turn.
+fn is_missed_after_final_nack(message: Option<&str>, type_url: TypeUrl) -> bool {
+    let tracker = settled();
+    let nack = FinalNack {
+        type_url: CLUSTER,
+        message: message.map(Arc::from),
+    };
+    tracker.nacked_before_close(&"g", VIEW, &[nack]);
     close(&tracker, 1);
     reply_to_resource(&tracker, type_url, 4) == "disconnected"
 }
@@ -408,27 +403,16 @@ fn is_missed_after_last_nacks(messages: &[&str], type_url: TypeUrl) -> bool {
 fn a_node_that_nacks_and_disconnects_lacks_the_results_that_can_be_invalid() {
     let lists_x = "Error adding/updating cluster(s) x: port";
     let lists_y = "Error adding/updating cluster(s) y: port";
-    assert!(is_missed_after_last_nacks(&["port"], CLUSTER));
-    assert!(is_missed_after_last_nacks(&[lists_x], CLUSTER));
-    assert!(is_missed_after_last_nacks(&[lists_x, lists_y], CLUSTER));
-    assert!(!is_missed_after_last_nacks(&[lists_y], CLUSTER));
-    assert!(!is_missed_after_last_nacks(&["port"], ROUTE));
-}
-
-#[test]
-fn a_record_decides_which_results_a_disconnected_node_has_nacked() {
-    let tracker = settled_with(&[CLUSTER]);
-    nack(&tracker, 5, &CLUSTER, "port");
-    let mut record = rejecting(CLUSTER, Blame::Invalid, "port");
-    record.rejected[0].name = "y".into();
-    report(&tracker, 5, &record);
-    close(&tracker, 1);
-    assert_ne!(reply_to_resource(&tracker, CLUSTER, 4), "disconnected");
+    assert!(is_missed_after_final_nack(Some("port"), CLUSTER));
+    assert!(is_missed_after_final_nack(Some(lists_x), CLUSTER));
+    assert!(is_missed_after_final_nack(None, CLUSTER));
+    assert!(!is_missed_after_final_nack(Some(lists_y), CLUSTER));
+    assert!(!is_missed_after_final_nack(Some("port"), ROUTE));
 }
 
 #[test]
 fn unaffecting_publications_count_only_after_a_settlement_that_the_tracker_has_seen() {
-    let tracker = settled_with(&[CLUSTER]);
+    let tracker = settled();
     set_unaffected(&tracker, 5, 6);
     assert_eq!(reply_to_resource(&tracker, CLUSTER, 6), "pending");
     set_unaffected(&tracker, 4, 6);
@@ -438,7 +422,7 @@ fn unaffecting_publications_count_only_after_a_settlement_that_the_tracker_has_s
 
 #[test]
 fn a_wait_for_an_unaffected_stream_ends_with_the_announcement_of_its_publication() {
-    let tracker = settled_with(&[CLUSTER]);
+    let tracker = settled();
     let wait = begin(&tracker, 6);
     set_unaffected(&tracker, 4, 6);
     tracker.announced(&"g", generation(5));
@@ -449,7 +433,7 @@ fn a_wait_for_an_unaffected_stream_ends_with_the_announcement_of_its_publication
 
 #[test]
 fn a_disconnected_node_counts_only_for_the_results_that_it_lacks() {
-    let tracker = settled_with(&[CLUSTER]);
+    let tracker = settled();
     set_unaffected(&tracker, 4, 6);
     close(&tracker, 1);
     assert_ne!(reply_to_resource(&tracker, CLUSTER, 6), "disconnected");

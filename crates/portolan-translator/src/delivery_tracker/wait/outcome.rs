@@ -117,7 +117,10 @@ pub struct Rejection {
 }
 
 impl Rejection {
-    pub(in crate::delivery_tracker) fn new(type_url: TypeUrl, message: &str) -> Self {
+    pub(in crate::delivery_tracker) fn new(
+        type_url: TypeUrl,
+        message: impl Into<Arc<str>>,
+    ) -> Self {
         let message = message.into();
         Self { type_url, message }
     }

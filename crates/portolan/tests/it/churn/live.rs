@@ -229,3 +229,31 @@ async fn a_grpc_move_to_an_existing_cluster_is_pending_until_its_endpoints_are_a
     ack_all(&mut client).await;
     assert_eq!(state(), Live);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_host_is_live_although_the_next_version_of_its_listener_is_delayed_before_the_ack() {
+    let plane = start(&["first"]).await;
+    let mut client = envoy(&plane, &["first"]).await;
+    put(&plane, "shop", 2).await;
+    let listeners = warm_cluster(&mut client, "shop").await;
+    put(&plane, "blog", 4).await;
+    let _warming = next_of(&mut client, &CLUSTER).await;
+    client.subscribe(&SECRET, &["shop"]);
+    client.subscribe(&ROUTE, &["shop"]);
+    ack_all(&mut client).await;
+    assert_eq!(state(&plane, "shop").await, Pending);
+    client.ack(&listeners);
+    assert_eq!(state(&plane, "shop").await, Live);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_is_pending_while_a_settled_client_has_not_answered_its_new_subscription() {
+    let plane = start(&["first", "shop"]).await;
+    let mut client = envoy(&plane, &["first"]).await;
+    client.subscribe(&SECRET, &["shop"]);
+    let secrets = client.next().await.unwrap();
+    assert_eq!(state(&plane, "shop").await, Pending);
+    assert_eq!(state(&plane, "first").await, Live);
+    client.ack(&secrets);
+    assert_eq!(state(&plane, "shop").await, Live);
+}

@@ -1,12 +1,12 @@
 //! The answers of the nodes, by part.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portolan::core::internal::{Blame, DeliveryRecord};
-use portolan::core::{
-    Delivery, DeliveryOutcome, DeliverySink, RejectedResource, Settlement, Snapshot, TurnEnd,
-    TypeUrl, Version, ViewId,
+use portolan::core::internal::{
+    Checkpoint, ClientProgress, GroupProgress, NackedResource, TypeProgress, ViewKey,
 };
+use portolan::core::{DeliverySink, Generation, Settlement, ViewId};
 use portolan::prelude::*;
 use portolan::tracked::{Tables, Tracked};
 use portolan::translator::internal::{DeliveryTracker, PublishLoop, WatchedGroups};
@@ -36,39 +36,54 @@ impl Fleet {
                 ViewId::new(node),
                 &Node::new(node.to_string()),
             );
-            fleet.answer(node, &well_known::ROUTE, DeliveryOutcome::Acked, false);
+            fleet.ack(node);
         }
         fleet
     }
 
-    /// With `is_rejecting`, the node rejects the route configuration `shop` afterwards.
-    fn answer(&self, node: u64, url: &TypeUrl, outcome: DeliveryOutcome<'_>, is_rejecting: bool) {
-        let (group, view) = ("b".to_owned(), ViewId::new(node));
-        let generation = self
-            .publisher
-            .last_report(&group)
-            .unwrap()
-            .outcome
-            .generation()
-            .unwrap();
-        let (id, version) = (Node::new(node.to_string()), Version::from("1"));
-        let delivery = Delivery::new(node, &id, url, &version, generation, outcome);
-        self.tracker.delivered(&group, view, &delivery);
-        if is_rejecting {
-            let message = Some("too long".into());
-            let shop =
-                RejectedResource::new(well_known::ROUTE, "shop".into(), Blame::Invalid, message);
-            let record = DeliveryRecord {
-                rejected: vec![shop],
-                ..DeliveryRecord::default()
-            };
-            let snapshot = Snapshot::empty();
-            let nacked = [well_known::ROUTE];
-            let mut turn = TurnEnd::new(&snapshot, &snapshot, Some(&nacked));
-            turn.record = Some(&record);
-            self.tracker.answered(&group, view, generation, &turn);
-        }
-        (self.tracker).settled(&group, view, Settlement::new(generation, is_rejecting));
+    fn generation(&self) -> Generation {
+        let report = self.publisher.last_report(&"b".to_owned()).unwrap();
+        report.outcome.generation().unwrap()
+    }
+
+    fn ack(&self, node: u64) {
+        let settlement = Settlement::new(self.generation(), false);
+        let view = ViewId::new(node);
+        self.tracker.settled(&"b".to_owned(), view, settlement);
+    }
+
+    /// The node answers the newest publication, but keeps the route configuration `shop` of an earlier one.
+    fn reject_shop(&self, node: u64, kept: Generation) {
+        let turn = |generation: Generation| Checkpoint {
+            turn: generation.get(),
+            generation,
+        };
+        let newest = self.generation();
+        let shop = NackedResource {
+            kept: Some(turn(kept)),
+            first: turn(kept.next()),
+            acked: Some(kept),
+            newest: Some(newest),
+            substitute: None,
+            waiting_hosts: BTreeMap::new(),
+            released_hosts: Vec::new(),
+            message: Some("too long".into()),
+            is_cause: true,
+            doubted_after: None,
+            may_be_retried: false,
+        };
+        let mut routes = TypeProgress::new(well_known::ROUTE, Some(turn(newest)));
+        routes.nacked.insert("shop".into(), shop);
+        let mut client = ClientProgress::new(ViewKey::unique(), Some(turn(newest)));
+        client.types.push(routes);
+        client.has_own_nack = true;
+        let progress = GroupProgress {
+            settlement: Some(Settlement::new(newest, true)),
+            client: Some(&Arc::new(client)),
+            ..GroupProgress::default()
+        };
+        let view = ViewId::new(node);
+        self.tracker.turn_ended(&"b".to_owned(), view, &progress);
     }
 
     fn route(&self, name: &str) -> String {
@@ -79,6 +94,7 @@ impl Fleet {
 #[tokio::test]
 async fn a_nack_counts_for_the_changed_route_and_outlasts_other_changes() {
     let fleet = Fleet::start().await;
+    let kept = fleet.generation();
     let edit = fleet
         .publisher
         .edit(|model| model.insert(ROUTES, "cart", "inbox".into()));
@@ -86,18 +102,13 @@ async fn a_nack_counts_for_the_changed_route_and_outlasts_other_changes() {
     assert_eq!(fleet.route("cart"), "ACKed by 0 of 2 nodes");
     assert_eq!(fleet.route("search"), "ACKed by 2 of 2 nodes");
 
-    fleet.answer(0, &well_known::ROUTE, DeliveryOutcome::Acked, false);
-    fleet.answer(
-        1,
-        &well_known::ROUTE,
-        DeliveryOutcome::Nacked("too long"),
-        true,
-    );
+    fleet.ack(0);
+    fleet.reject_shop(1, kept);
     let edit = fleet
         .publisher
         .edit(|model| model.insert(SLICES, "search/0", 9001));
     edit.await.unwrap();
-    fleet.answer(1, &well_known::ENDPOINT, DeliveryOutcome::Acked, true);
+    fleet.reject_shop(1, kept);
     assert_eq!(
         fleet.route("cart"),
         "ACKed by 1 of 2 nodes; NACKed by 1: too long"

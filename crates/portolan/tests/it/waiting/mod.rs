@@ -231,3 +231,56 @@ async fn a_silent_client_stays_pending_when_the_session_forgets_its_oldest_respo
     responses.iter().for_each(|response| client.ack(response));
     assert_eq!(outcome(&mut first).await, "superseded by 71");
 }
+
+/// The site with this revision of its cluster `web`, and those of its route configurations `r` and `s`.
+fn with_routes(web: u64, r: u64, s: u64) -> Model {
+    let mut model = site("old", web);
+    model.routes.insert("r".into(), (r, "web".into()));
+    model.routes.insert("s".into(), (s, "web".into()));
+    model
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ignores_a_type_that_only_a_later_publication_changes() {
+    let plane = start();
+    let mut client = connect(&plane).await;
+    client.subscribe(&ROUTE, &["r"]);
+    ack_all(&mut client).await;
+    let mut wait = publish(&plane, with_routes(1, 0, 0), WaitScope::all()).await;
+    publish(&plane, with_routes(1, 2, 0), WaitScope::all()).await;
+    assert_eq!(client.accept_names().await, ["web"]);
+    assert_eq!(outcome(&mut wait).await, "superseded by 3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_with_all_changes_completes_its_publication_on_a_busy_type() {
+    let plane = start();
+    let mut client = connect(&plane).await;
+    let mut wait = publish(&plane, with_routes(1, 0, 0), WaitScope::all()).await;
+    client.subscribe(&ROUTE, &["r"]);
+    assert_eq!(client.accept_names().await, ["web"]);
+    let reply = client.next().await.unwrap();
+    publish(&plane, with_routes(1, 2, 0), WaitScope::all()).await;
+    assert_eq!(outcome(&mut wait).await, "pending");
+    client.ack(&reply);
+    assert_eq!(outcome(&mut wait).await, "superseded by 3");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_nacked_resource_ends_a_wait_while_its_type_stays_busy() {
+    let plane = start();
+    let mut client = connect(&plane).await;
+    publish(&plane, with_routes(0, 0, 0), WaitScope::all()).await;
+    client.subscribe(&ROUTE, &["r", "s"]);
+    ack_all(&mut client).await;
+    publish(&plane, with_routes(0, 1, 0), WaitScope::all()).await;
+    let invalid = client.next().await.unwrap();
+    let mut wait = publish(&plane, with_routes(0, 1, 2), WaitScope::all()).await;
+    client.nack(&invalid, "no");
+    let valid = client.next().await.unwrap();
+    publish(&plane, with_routes(0, 1, 4), WaitScope::all()).await;
+    assert_eq!(outcome(&mut wait).await, "pending");
+    client.ack(&valid);
+    let expected = "NACKed: envoy.config.route.v3.RouteConfiguration: no";
+    assert_eq!(outcome(&mut wait).await, expected);
+}

@@ -8,7 +8,7 @@
 //!    [deadline](Driver::deadline), or a shutdown.
 //! 2. Pass the request, the change and the time to the session.
 //! 3. Pass the session's events to the log, the source and the observers.
-//! 4. If the transport requests a response, build one from the newest publication.
+//! 4. If the transport requests a response, build one from the newest publication. Pass the end of each turn to the source.
 //! 5. If the stream has to end and no reply is pending, end it.
 //!
 //! Each iteration processes all inputs, regardless of which one ended the wait. A client that sends many requests
@@ -17,6 +17,8 @@
 //! The task never sleeps while it has work. Each input is a state, not a message: it stays set until an iteration takes it, and
 //! setting it leaves a notification that ends the next wait. New code must keep this, or a stream can miss a publication.
 
+mod reports;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +26,11 @@ use std::time::Duration;
 use portolan_core::well_known::{CLUSTER, LISTENER, VIRTUAL_HOST};
 use portolan_core::{Node, View as _};
 use portolan_engine::internal::{Response, Scope, Session};
-use portolan_engine::{ClientFeatures, Event, Reason};
+use portolan_engine::{ClientFeatures, Reason};
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::commands::obey;
-use super::events::{notify, notify_sent};
 use super::long_waits::LongWaits;
 use super::nack_secrets::NackSecrets;
 use super::opening::{Opened, admit};
@@ -40,14 +41,11 @@ use super::unacked_at_disconnect::Registration;
 use super::watched_view::WatchedView;
 use crate::limits::large_work::{LargeWork, Size, Stage, is_medium};
 use crate::limits::start_queue::Start;
+use crate::observe::RecordSummary;
 use crate::signal::Flag;
 use crate::text::{MAX_LOGGED, cut};
 use crate::wire::{Inbound, NodeWatch, Requests, frame, parse_node};
-use crate::{CloseReason, RequestInfo, ResponseInfo, TurnOutcome};
-
-/// Maximum number of events before the next check of requests and transport. A request or response usually causes only
-/// a few.
-const EVENTS_PER_ITERATION: usize = 64;
+use crate::{CloseReason, RequestInfo, ResponseInfo};
 
 /// How often a stream checks for a CDS stream of its node, while its status waits for a request for clusters.
 const SLOW_CLUSTER_STREAM_POLL: Duration = Duration::from_secs(2);
@@ -82,6 +80,9 @@ pub(super) struct Driver<'a> {
     answered: bool,
     /// Whether the session has events that the last iteration did not report.
     events_left: bool,
+    /// The number of the session's next events that the status already has.
+    recorded_events: usize,
+    summary: RecordSummary,
     /// The largest request since the client had ACKed everything. Its names can cause work until then.
     largest_request: Size,
 }
@@ -154,6 +155,8 @@ impl<'a> Driver<'a> {
             resync,
             answered: false,
             events_left: false,
+            recorded_events: 0,
+            summary: RecordSummary::default(),
             largest_request: Size::default(),
         }
     }
@@ -167,6 +170,10 @@ impl<'a> Driver<'a> {
         let size = self.size();
         if self.view.is_unneeded() {
             self.stream.record.note_unneeded();
+        }
+        let final_nacks = self.session.final_nacks();
+        if !final_nacks.is_empty() {
+            self.view.nacked_before_close(&final_nacks);
         }
         let end = || {
             let registration = self.registration.as_ref();
@@ -324,31 +331,6 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    fn report_events(&mut self) {
-        self.events_left = false;
-        for reported in 0.. {
-            if reported == EVENTS_PER_ITERATION {
-                self.events_left = true;
-                return;
-            }
-            let Some(event) = self.session.poll_event() else {
-                return;
-            };
-            if matches!(
-                event,
-                Event::Settled {
-                    rejecting: false,
-                    ..
-                }
-            ) {
-                self.largest_request = Size::default();
-            }
-            let stream = &mut *self.stream;
-            stream.oversized.event(&stream.server, &stream.info, &event);
-            notify(stream, &self.node, &mut self.view, &self.session, &event);
-        }
-    }
-
     /// Step 4. The session counts a response as sent when it returns it. So the driver asks only when the transport can take one,
     /// and each error afterwards must end the stream.
     fn respond(&mut self, now: Duration) -> Result<Iteration, CloseReason> {
@@ -359,12 +341,7 @@ impl<'a> Driver<'a> {
         if self.postponed.is_waiting() {
             return Ok(Iteration::Idle);
         }
-        let response = self.session.poll_response(now, &self.view);
-        self.report_turn(response.is_some());
-        if let Some(secret) = self.view.take_resumed_secret() {
-            return Err(self.stream.refuse_secret(&secret));
-        }
-        let Some(response) = response else {
+        let Some(response) = self.next_response(now)? else {
             return Ok(Iteration::Idle);
         };
         self.stream.check_secret_access(&response)?;
@@ -391,7 +368,7 @@ impl<'a> Driver<'a> {
         self.stream.sender.send(framed);
         self.answered = true;
         if self.session.is_confirmation(&response) {
-            // The source and the user's callbacks do not get its answer, so they must not wait for one.
+            // The user's callbacks do not get its answer, so they must not wait for one.
             self.stream
                 .count(|records, stream| records.response(stream, &info));
             return Ok(Iteration::Sent);
@@ -402,7 +379,6 @@ impl<'a> Driver<'a> {
             let log = &self.stream.server.log;
             log.split_start(&self.stream.info, &response.type_url);
         }
-        notify_sent(self.stream, &self.node, &mut self.view, &response);
         self.stream
             .observe(|callbacks, stream| callbacks.response(stream, &info));
         Ok(Iteration::Sent)
@@ -415,26 +391,6 @@ impl<'a> Driver<'a> {
         is_starting
             && self.node.user_agent_name() == "envoy"
             && [CLUSTER, LISTENER, VIRTUAL_HOST].contains(&response.type_url)
-    }
-
-    fn report_turn(&mut self, answered: bool) {
-        let outcome = if answered {
-            TurnOutcome::Answered
-        } else if self.session.is_paced() {
-            TurnOutcome::Paced
-        } else {
-            TurnOutcome::Unchanged
-        };
-        if let Some(turn) = self.view.take_turn(outcome) {
-            self.stream
-                .observe(|callbacks, stream| callbacks.turn(stream, &turn));
-        }
-        if let Some(answers) = self.view.take_answers()
-            && self.stream.record.answered(answers.clone())
-        {
-            self.stream
-                .observe(|callbacks, stream| callbacks.rejected(stream, answers.rejected()));
-        }
     }
 
     /// Step 5: returns the reason if the transport has taken all responses, or the deadline has passed.

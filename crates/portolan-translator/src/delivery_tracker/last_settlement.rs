@@ -8,26 +8,30 @@ use std::sync::Arc;
 use portolan_core::internal::IdleProgress;
 use portolan_core::{Generation, Settlement};
 
+use super::wait::outcome::Rejection;
+
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct LastSettlement {
     /// The last settlement that the stream has reported.
     last: Option<Settlement>,
+    /// The NACKs because of which it is rejecting, as far as they are known. Later turns omit a NACK whose correction is in flight.
+    rejections: Box<[Rejection]>,
     /// The cache's entry of the stream. `None` if the cache wakes the stream for each publication.
     cache_entry: Option<Arc<dyn IdleProgress>>,
 }
 
-impl Progress {
+impl LastSettlement {
     pub(crate) fn set_cache_entry(&mut self, entry: Arc<dyn IdleProgress>) {
         self.cache_entry = Some(entry);
     }
 
-    pub(crate) fn settled(&mut self, settlement: Settlement) {
+    pub(crate) fn set(&mut self, settlement: Settlement, rejections: Vec<Rejection>) {
         self.last = Some(settlement);
+        self.rejections = rejections.into();
     }
 
-    /// The publication of the last reported settlement.
-    pub(crate) fn last_generation(&self) -> Option<Generation> {
-        self.last.map(Settlement::generation)
+    pub(crate) fn rejections(&self) -> &[Rejection] {
+        &self.rejections
     }
 
     /// Whether the client rejected a resource at its last settlement.
@@ -36,7 +40,7 @@ impl Progress {
     }
 
     /// The settlement on `target` or a newer publication. An older one counts if nothing has affected the stream since.
-    pub(crate) fn settled_on(&self, target: Generation) -> Option<Settlement> {
+    pub(crate) fn on(&self, target: Generation) -> Option<Settlement> {
         let last = self.last?;
         if last.generation() >= target {
             return Some(last);
@@ -50,9 +54,9 @@ impl Progress {
     /// The newest publication up to which nothing has affected the stream since its settlement.
     fn unaffected_through(&self) -> Option<Generation> {
         let (settled_in_cache, extended) = self.cache_entry.as_ref()?.settled()?;
-        if settled_in_cache != self.last_generation()? {
-            // Steering withholds a settlement from the tracker while the stream lacks the model. The publications
-            // after such a settlement do not count either.
+        if settled_in_cache != self.last?.generation() {
+            // The tracker gets no settlement while steering withholds the model from the stream. The publications after such a
+            // settlement do not count either.
             return None;
         }
         Some(extended.generation())

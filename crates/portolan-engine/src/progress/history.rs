@@ -1,0 +1,264 @@
+//! Applies each turn to the progress of one origin.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use portolan_core::internal::{
+    Checkpoint, ClientProgress, DeliveryRecord, Origin, Substitute, TypeNack, TypeProgress, ViewKey,
+};
+use portolan_core::well_known::{CLUSTER, SECRET};
+use portolan_core::{Generation, TypeUrl};
+
+use super::nacks::{update_nacked, update_rejected};
+use super::resources::{advance, reopen_requested, update_delays};
+use super::sent_turns::{SentTurn, SentTurns};
+use super::turn::{EndedTurn, Step};
+use crate::client::{Client, Reopened, TypeState};
+
+/// The client chooses the names. The part of a further secret waits for the answer to its cluster.
+const MAX_REQUESTED_SECRETS: usize = 256;
+
+#[derive(Debug)]
+pub(super) struct History {
+    /// The sinks keep the last value, so each turn changes a copy.
+    progress: Arc<ClientProgress>,
+    /// For each of `progress.types`.
+    sent: Vec<SentTurns>,
+    turns: u64,
+}
+
+impl History {
+    /// The history of a client that has ACKed all of this publication, or has not settled yet.
+    pub(super) fn after(view: ViewKey, settled: Option<Generation>) -> Self {
+        let settled = settled.map(|generation| Checkpoint {
+            turn: 0,
+            generation,
+        });
+        Self {
+            progress: Arc::new(ClientProgress::new(view, settled)),
+            sent: Vec::new(),
+            turns: 0,
+        }
+    }
+
+    pub(super) fn view(&self) -> ViewKey {
+        self.progress.view
+    }
+
+    /// Call this before the first [`apply`](Self::apply), which reopens the types that the client has requested since.
+    pub(super) fn add_first_send(&mut self, client: &Client, turn: SentTurn) {
+        for state in &client.types {
+            self.add_type(state.url());
+        }
+        for sent in &mut self.sent {
+            sent.push(turn);
+        }
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        turn: &EndedTurn<'_>,
+        origin: &Origin,
+        record: &DeliveryRecord,
+    ) -> Arc<ClientProgress> {
+        self.add_types(turn, record);
+        self.turns += 1;
+        let checkpoint = Checkpoint {
+            turn: self.turns,
+            generation: origin.generation,
+        };
+        let step = Step {
+            turn,
+            record,
+            origin,
+            checkpoint,
+        };
+        let progress = Arc::make_mut(&mut self.progress);
+        // A stream that skips from publication 4 to 7 cannot tell which of 5, 6 and 7 made a change.
+        let first_unseen = progress.loaded().map(Generation::next).unwrap_or_default();
+        let new_delays_since = first_unseen.min(origin.generation);
+
+        let mut has_setback = step.lacks_model();
+        for (of_type, sent) in progress.types.iter_mut().zip(&mut self.sent) {
+            let state = turn.client.state(&of_type.url);
+            of_type.is_foreign = origin.is_foreign(&of_type.url);
+            of_type.has_acked = state.is_some_and(|state| state.activity.has_acked);
+            let has_new_nack = state.is_some_and(|state| state.activity.new_nack().is_some());
+            if !of_type.is_foreign {
+                progress.has_own_nack |= has_new_nack;
+                // This comes first, because a new NACK needs the last turn that the client answered before it.
+                has_setback |= update_nacked(of_type, &step) || has_new_nack;
+            }
+            update_type(of_type, sent, state, &step, new_delays_since);
+        }
+        progress.setbacks += u64::from(has_setback);
+        if step.lacks_model() {
+            note_substitute(progress, &step);
+        } else {
+            note_model(progress, &step);
+        }
+        Arc::clone(&self.progress)
+    }
+
+    fn add_types(&mut self, turn: &EndedTurn<'_>, record: &DeliveryRecord) {
+        let requested = turn.client.types.iter().map(TypeState::url);
+        let delayed = record.delayed_updates.iter().map(|(url, _)| url);
+        for url in requested.chain(turn.expected).chain(delayed) {
+            self.add_type(url);
+        }
+        turn.published
+            .all_changed_sets(turn.permitted, |url, _, _| {
+                self.add_type(url);
+                true
+            });
+    }
+
+    fn add_type(&mut self, url: &TypeUrl) {
+        if self.progress.of_type(url).is_some() {
+            return;
+        }
+        let progress = Arc::make_mut(&mut self.progress);
+        let new = TypeProgress::new(url.clone(), progress.model_turn);
+        progress.types.push(new);
+        self.sent.push(SentTurns::default());
+    }
+}
+
+/// `state` is `None` if the client has not requested the type.
+fn update_type(
+    progress: &mut TypeProgress,
+    sent: &mut SentTurns,
+    state: Option<&TypeState>,
+    step: &Step<'_>,
+    new_delays_since: Generation,
+) {
+    let has_replaced_nack = !progress.is_foreign && update_rejected(progress, step);
+    if step.lacks_model() {
+        // The responses were not built from their publications, so their answers complete none.
+        sent.clear();
+        progress.open_since = Generation::default();
+        progress.delays = None;
+        update_last_nack(progress, sent, state, step);
+        return;
+    }
+
+    let mut reopened_since = update_delays(progress, sent, step, new_delays_since);
+    // A resource of any earlier publication can have caused a subscription, or can be in a NACKed response.
+    let has_work_of_any_age = has_replaced_nack
+        || step.turn.expected.contains(&progress.url)
+        || state.is_some_and(|state| state.activity.reopened != Reopened::No);
+    if has_work_of_any_age {
+        reopened_since = Some(Generation::default());
+    }
+    if let Some(since) = reopened_since {
+        progress.open_since = progress.open_since.min(since);
+        sent.reopen(since);
+    }
+
+    let is_open = step.is_open(&progress.url);
+    if is_open && let Some(state) = state {
+        note_responses(sent, state, step);
+    }
+    if progress.delays.is_some() {
+        sent.note_delays(step.generation());
+    }
+    update_last_nack(progress, sent, state, step);
+
+    let oldest = state.and_then(|state| state.in_flight.oldest_awaited());
+    let mut completed = sent.take_answered(oldest, &mut progress.open_since);
+    if progress.rejects_existing() {
+        completed.clear();
+    }
+    if !is_open {
+        sent.clear();
+        progress.open_since = step.generation().next();
+    }
+    advance(progress, &completed, step);
+    reopen_requested(progress, step);
+}
+
+fn note_responses(sent: &mut SentTurns, state: &TypeState, step: &Step<'_>) {
+    let Some(newest) = state.in_flight.newest() else {
+        return;
+    };
+    let before = step.turn.nonce_at_load;
+    if newest > before {
+        sent.push(SentTurn::new(step.generation(), before, newest));
+    }
+    if step.turn.has_sent_all(state) {
+        sent.complete(newest, step.checkpoint);
+    }
+}
+
+/// Must run while `sent` still has the answered turns.
+fn update_last_nack(
+    progress: &mut TypeProgress,
+    sent: &SentTurns,
+    state: Option<&TypeState>,
+    step: &Step<'_>,
+) {
+    let Some(activity) = state.map(|state| &state.activity) else {
+        return;
+    };
+    if let Some(nack) = activity.new_nack() {
+        let turn = sent.find(nack.nonce);
+        progress.last_nack = Some(TypeNack {
+            message: Arc::clone(&nack.message),
+            sent_in: turn.map_or(step.origin.generation, |turn| turn.generation),
+            is_decisive: turn.is_some_and(|turn| !turn.has_delays),
+        });
+    }
+    if let Some(known) = &mut progress.last_nack {
+        let nack = activity.last_nack.as_ref();
+        let is_last_answer = nack.is_some_and(|nack| nack.is_last_answer);
+        known.is_decisive &= is_last_answer && step.is_open(&progress.url) && !step.lacks_model();
+    }
+}
+
+fn note_substitute(progress: &mut ClientProgress, step: &Step<'_>) {
+    let is_acked = step.turn.has_acked_all(step.origin);
+    match &mut progress.substitute {
+        Some(earlier) if !is_acked => {
+            earlier.is_current = true;
+            // While responses are in flight, the last ACKed snapshot still counts.
+            earlier.is_acked &= step.turn.nacked.is_none();
+        }
+        substitute => {
+            *substitute = Some(Substitute {
+                snapshot: step.turn.permitted.clone(),
+                turn: step.checkpoint.turn,
+                is_current: true,
+                is_acked,
+            });
+        }
+    }
+}
+
+fn note_model(progress: &mut ClientProgress, step: &Step<'_>) {
+    progress.model_turn = Some(step.checkpoint);
+    progress.is_answered = step.record.is_answered;
+    progress.is_stalled = step.record.missing_resource.is_some();
+
+    if step.is_open(&CLUSTER) {
+        for (url, name) in step.turn.requested_names() {
+            if *url == SECRET && progress.requested_secrets.len() < MAX_REQUESTED_SECRETS {
+                progress.requested_secrets.insert(name.clone());
+            }
+        }
+    } else {
+        progress.requested_secrets.clear();
+    }
+
+    // The settlement would end the history, but a delayed removal can postpone it for minutes.
+    let has_nacked = progress.has_nacked();
+    if step.turn.has_acked_all(step.origin) && !has_nacked {
+        progress.has_own_nack = false;
+    }
+    let has_waiting_hosts = progress.types.iter().any(|of| !of.waiting_hosts.is_empty());
+    if progress.is_complete() && !has_nacked && !has_waiting_hosts {
+        progress.substitute = None;
+    } else if let Some(substitute) = &mut progress.substitute {
+        substitute.is_current = false;
+        substitute.is_acked = false;
+    }
+}
