@@ -351,7 +351,7 @@ impl<'a> Parts<'a> {
                 continue;
             };
             match &message.fields[position].holds {
-                Holds::Name(target, _) if *target == CLUSTER => {
+                Holds::Name(target, _) if **target == CLUSTER => {
                     parts.shares.add(wire::text(value)?, Vec::new(), 1);
                 }
                 Holds::Message(inner) if inner.name.ends_with(".WeightedCluster") => {

@@ -51,17 +51,15 @@ pub(super) const IN_ANY: &[&Message] = &[
     &LB_ENDPOINT,
 ];
 
-static CUSTOM_CLUSTER_TYPE: Message = Message {
-    name: "envoy.config.cluster.v3.Cluster.CustomClusterType",
-    fields: &[any("typed_config", 2)],
-    discovers: None,
-};
+static CUSTOM_CLUSTER_TYPE: Message = Message::new(
+    "envoy.config.cluster.v3.Cluster.CustomClusterType",
+    &[any("typed_config", 2)],
+);
 
-static TRANSPORT_SOCKET_MATCH: Message = Message {
-    name: "envoy.config.cluster.v3.Cluster.TransportSocketMatch",
-    fields: &[one("transport_socket", 3, &TRANSPORT_SOCKET)],
-    discovers: None,
-};
+static TRANSPORT_SOCKET_MATCH: Message = Message::new(
+    "envoy.config.cluster.v3.Cluster.TransportSocketMatch",
+    &[one("transport_socket", 3, &TRANSPORT_SOCKET)],
+);
 
 static FILTER: Message = Message {
     name: "envoy.config.cluster.v3.Filter",
@@ -75,121 +73,104 @@ static FILTER: Message = Message {
     )),
 };
 
-static AGGREGATE: Message = Message {
-    name: "envoy.extensions.clusters.aggregate.v3.ClusterConfig",
-    fields: &[repeated(needs_cluster("clusters", 1))],
-    discovers: None,
-};
+static AGGREGATE: Message = Message::new(
+    "envoy.extensions.clusters.aggregate.v3.ClusterConfig",
+    &[repeated(needs_cluster("clusters", 1))],
+);
 
-static COMPOSITE: Message = Message {
-    name: "envoy.extensions.clusters.composite.v3.ClusterConfig",
-    fields: &[many("clusters", 1, &COMPOSITE_ENTRY)],
-    discovers: None,
-};
+static COMPOSITE: Message = Message::new(
+    "envoy.extensions.clusters.composite.v3.ClusterConfig",
+    &[many("clusters", 1, &COMPOSITE_ENTRY)],
+);
 
-static COMPOSITE_ENTRY: Message = Message {
-    name: "envoy.extensions.clusters.composite.v3.ClusterConfig.ClusterEntry",
-    fields: &[needs_cluster("name", 1)],
-    discovers: None,
-};
+static COMPOSITE_ENTRY: Message = Message::new(
+    "envoy.extensions.clusters.composite.v3.ClusterConfig.ClusterEntry",
+    &[needs_cluster("name", 1)],
+);
 
-static MCP_MULTICLUSTER: Message = Message {
-    name: "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig",
-    fields: &[many("servers", 1, &MCP_BACKEND)],
-    discovers: None,
-};
+static MCP_MULTICLUSTER: Message = Message::new(
+    "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig",
+    &[many("servers", 1, &MCP_BACKEND)],
+);
 
-static MCP_BACKEND: Message = Message {
-    name: "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.McpBackend",
-    fields: &[one("mcp_cluster", 2, &MCP_CLUSTER)],
-    discovers: None,
-};
+static MCP_BACKEND: Message = Message::new(
+    "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.McpBackend",
+    &[one("mcp_cluster", 2, &MCP_CLUSTER)],
+);
 
-static MCP_CLUSTER: Message = Message {
-    name: "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.McpCluster",
-    fields: &[needs_cluster("cluster", 1)],
-    discovers: None,
-};
+static MCP_CLUSTER: Message = Message::new(
+    "envoy.extensions.clusters.mcp_multicluster.v3.ClusterConfig.McpCluster",
+    &[needs_cluster("cluster", 1)],
+);
 
-static HTTP_PROTOCOL_OPTIONS: Message = Message {
-    name: "envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
-    fields: &[
+static HTTP_PROTOCOL_OPTIONS: Message = Message::new(
+    "envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
+    &[
         many("http_filters", 6, &HTTP_FILTER),
         many("request_mirror_policies", 9, &REQUEST_MIRROR_POLICY),
     ],
-    discovers: None,
-};
+);
 
-pub(super) static CLUSTER_LOAD_ASSIGNMENT: Message = Message {
-    name: "envoy.config.endpoint.v3.ClusterLoadAssignment",
-    fields: &[many("endpoints", 2, &LOCALITY_LB_ENDPOINTS)],
-    discovers: None,
-};
+pub(super) static CLUSTER_LOAD_ASSIGNMENT: Message = Message::new(
+    "envoy.config.endpoint.v3.ClusterLoadAssignment",
+    &[many("endpoints", 2, &LOCALITY_LB_ENDPOINTS)],
+);
 
-static LOCALITY_LB_ENDPOINTS: Message = Message {
-    name: "envoy.config.endpoint.v3.LocalityLbEndpoints",
-    fields: &[
+static LOCALITY_LB_ENDPOINTS: Message = Message::new(
+    "envoy.config.endpoint.v3.LocalityLbEndpoints",
+    &[
         many("lb_endpoints", 2, &LB_ENDPOINT),
         one("leds_cluster_locality_config", 8, &LEDS),
     ],
-    discovers: None,
-};
+);
 
-pub(super) static LB_ENDPOINT_COLLECTION: Message = Message {
-    name: "envoy.config.endpoint.v3.LbEndpointCollection",
-    fields: &[many("entries", 1, &COLLECTION_ENTRY)],
-    discovers: None,
-};
+pub(super) static LB_ENDPOINT_COLLECTION: Message = Message::new(
+    "envoy.config.endpoint.v3.LbEndpointCollection",
+    &[many("entries", 1, &COLLECTION_ENTRY)],
+);
 
-static COLLECTION_ENTRY: Message = Message {
-    name: "xds.core.v3.CollectionEntry",
-    fields: &[one("inline_entry", 2, &INLINE_ENTRY)],
-    discovers: None,
-};
+static COLLECTION_ENTRY: Message = Message::new(
+    "xds.core.v3.CollectionEntry",
+    &[one("inline_entry", 2, &INLINE_ENTRY)],
+);
 
-static INLINE_ENTRY: Message = Message {
-    name: "xds.core.v3.CollectionEntry.InlineEntry",
-    fields: &[any("resource", 3)],
-    discovers: None,
-};
+static INLINE_ENTRY: Message = Message::new(
+    "xds.core.v3.CollectionEntry.InlineEntry",
+    &[any("resource", 3)],
+);
 
-pub(super) static LB_ENDPOINT: Message = Message {
-    name: "envoy.config.endpoint.v3.LbEndpoint",
-    fields: &[one("endpoint", 1, &HOST)],
-    discovers: None,
-};
+pub(super) static LB_ENDPOINT: Message = Message::new(
+    "envoy.config.endpoint.v3.LbEndpoint",
+    &[one("endpoint", 1, &HOST)],
+);
 
-static HOST: Message = Message {
-    name: "envoy.config.endpoint.v3.Endpoint",
-    fields: &[
+static HOST: Message = Message::new(
+    "envoy.config.endpoint.v3.Endpoint",
+    &[
         one("address", 1, &ADDRESS),
         many("additional_addresses", 4, &ADDITIONAL_ADDRESS),
     ],
-    discovers: None,
-};
+);
 
-static ADDITIONAL_ADDRESS: Message = Message {
-    name: "envoy.config.endpoint.v3.Endpoint.AdditionalAddress",
-    fields: &[one("address", 1, &ADDRESS)],
-    discovers: None,
-};
+static ADDITIONAL_ADDRESS: Message = Message::new(
+    "envoy.config.endpoint.v3.Endpoint.AdditionalAddress",
+    &[one("address", 1, &ADDRESS)],
+);
 
-static ADDRESS: Message = Message {
-    name: "envoy.config.core.v3.Address",
-    fields: &[one("envoy_internal_address", 3, &INTERNAL_ADDRESS)],
-    discovers: None,
-};
+static ADDRESS: Message = Message::new(
+    "envoy.config.core.v3.Address",
+    &[one("envoy_internal_address", 3, &INTERNAL_ADDRESS)],
+);
 
 /// Soft, because the listener can be in the bootstrap, and the cluster warms without it.
-static INTERNAL_ADDRESS: Message = Message {
-    name: "envoy.config.core.v3.EnvoyInternalAddress",
-    fields: &[field(
+static INTERNAL_ADDRESS: Message = Message::new(
+    "envoy.config.core.v3.EnvoyInternalAddress",
+    &[field(
         "server_listener_name",
         1,
-        Holds::Name(LISTENER, Strength::Soft),
+        Holds::Name(const { &LISTENER }, Strength::Soft),
     )],
-    discovers: None,
-};
+);
 
 static LEDS: Message = Message {
     name: "envoy.config.endpoint.v3.LedsClusterLocalityConfig",

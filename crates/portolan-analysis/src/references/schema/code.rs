@@ -40,9 +40,9 @@ const fn module(name: &'static str) -> Message {
     }
 }
 
-static CLUSTER_SPECIFIER: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.dynamic_modules.v3.DynamicModuleClusterSpecifier",
-    fields: &[
+static CLUSTER_SPECIFIER: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.dynamic_modules.v3.DynamicModuleClusterSpecifier",
+    &[
         one("dynamic_module_config", 1, &MODULE),
         repeated(field(
             "route_action_overrides",
@@ -50,63 +50,53 @@ static CLUSTER_SPECIFIER: Message = Message {
             Holds::Entry(&Holds::Message(&ROUTE_ACTION_OVERRIDE)),
         )),
     ],
-    discovers: None,
-};
+);
 
-static ROUTE_ACTION_OVERRIDE: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.dynamic_modules.v3.RouteActionOverride",
-    fields: &[many("request_mirror_policies", 3, &REQUEST_MIRROR_POLICY)],
-    discovers: None,
-};
+static ROUTE_ACTION_OVERRIDE: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.dynamic_modules.v3.RouteActionOverride",
+    &[many("request_mirror_policies", 3, &REQUEST_MIRROR_POLICY)],
+);
 
-static ROUTE_SPECIFIER: Message = Message {
-    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.DynamicModuleRouteSpecifier",
-    fields: &[
+static ROUTE_SPECIFIER: Message = Message::new(
+    "envoy.extensions.router.route_specifiers.dynamic_modules.v3.DynamicModuleRouteSpecifier",
+    &[
         one("dynamic_module_config", 1, &MODULE),
         many("route_templates", 5, &ROUTE_TEMPLATE),
         many("route_overrides", 6, &ROUTE_OVERRIDE),
     ],
-    discovers: None,
-};
+);
 
-static ROUTE_TEMPLATE: Message = Message {
-    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteTemplate",
-    fields: &[one("route", 2, &ROUTE)],
-    discovers: None,
-};
+static ROUTE_TEMPLATE: Message = Message::new(
+    "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteTemplate",
+    &[one("route", 2, &ROUTE)],
+);
 
-static ROUTE_OVERRIDE: Message = Message {
-    name: "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteOverride",
-    fields: &[many("request_mirror_policies", 4, &REQUEST_MIRROR_POLICY)],
-    discovers: None,
-};
+static ROUTE_OVERRIDE: Message = Message::new(
+    "envoy.extensions.router.route_specifiers.dynamic_modules.v3.RouteOverride",
+    &[many("request_mirror_policies", 4, &REQUEST_MIRROR_POLICY)],
+);
 
-static PLUGIN: Message = Message {
-    name: "envoy.extensions.wasm.v3.PluginConfig",
-    fields: &[one("vm_config", 3, &VIRTUAL_MACHINE).needed_unless(At("fail_open", 5))],
-    discovers: None,
-};
+static PLUGIN: Message = Message::new(
+    "envoy.extensions.wasm.v3.PluginConfig",
+    &[one("vm_config", 3, &VIRTUAL_MACHINE).needed_unless(At("fail_open", 5))],
+);
 
-static VIRTUAL_MACHINE: Message = Message {
-    name: "envoy.extensions.wasm.v3.VmConfig",
-    fields: &[one("code", 3, &DATA_SOURCE)],
-    discovers: None,
-};
+static VIRTUAL_MACHINE: Message = Message::new(
+    "envoy.extensions.wasm.v3.VmConfig",
+    &[one("code", 3, &DATA_SOURCE)],
+);
 
-static MODULE: Message = Message {
-    name: "envoy.extensions.dynamic_modules.v3.DynamicModuleConfig",
-    fields: &[one("module", 6, &DATA_SOURCE).needed()],
-    discovers: None,
-};
+static MODULE: Message = Message::new(
+    "envoy.extensions.dynamic_modules.v3.DynamicModuleConfig",
+    &[one("module", 6, &DATA_SOURCE).needed()],
+);
 
-static DATA_SOURCE: Message = Message {
-    name: "envoy.config.core.v3.AsyncDataSource",
-    fields: &[one("remote", 2, &REMOTE_DATA_SOURCE)],
-    discovers: None,
-};
+static DATA_SOURCE: Message = Message::new(
+    "envoy.config.core.v3.AsyncDataSource",
+    &[one("remote", 2, &REMOTE_DATA_SOURCE)],
+);
 
-static REMOTE_DATA_SOURCE: Message = Message {
-    name: "envoy.config.core.v3.RemoteDataSource",
-    fields: &[one("http_uri", 1, &HTTP_URI)],
-    discovers: None,
-};
+static REMOTE_DATA_SOURCE: Message = Message::new(
+    "envoy.config.core.v3.RemoteDataSource",
+    &[one("http_uri", 1, &HTTP_URI)],
+);

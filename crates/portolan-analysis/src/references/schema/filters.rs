@@ -26,204 +26,173 @@ pub(super) const IN_ANY: &[&Message] = &[
     &HEALTH_CHECK,
 ];
 
-static ROUTER: Message = Message {
-    name: "envoy.extensions.filters.http.router.v3.Router",
-    fields: &[
+static ROUTER: Message = Message::new(
+    "envoy.extensions.filters.http.router.v3.Router",
+    &[
         many("upstream_log", 3, &ACCESS_LOG),
         many("upstream_http_filters", 8, &HTTP_FILTER),
     ],
-    discovers: None,
-};
+);
 
-static EXT_AUTHZ: Message = Message {
-    name: "envoy.extensions.filters.http.ext_authz.v3.ExtAuthz",
-    fields: &[
+static EXT_AUTHZ: Message = Message::new(
+    "envoy.extensions.filters.http.ext_authz.v3.ExtAuthz",
+    &[
         one("grpc_service", 1, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 2)),
         one("http_service", 3, &EXT_AUTHZ_HTTP_SERVICE).needed_unless(At("failure_mode_allow", 2)),
     ],
-    discovers: None,
-};
+);
 
-static EXT_AUTHZ_HTTP_SERVICE: Message = Message {
-    name: "envoy.extensions.filters.http.ext_authz.v3.HttpService",
-    fields: &[one("server_uri", 1, &HTTP_URI)],
-    discovers: None,
-};
+static EXT_AUTHZ_HTTP_SERVICE: Message = Message::new(
+    "envoy.extensions.filters.http.ext_authz.v3.HttpService",
+    &[one("server_uri", 1, &HTTP_URI)],
+);
 
-static EXT_AUTHZ_PER_ROUTE: Message = Message {
-    name: "envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute",
-    fields: &[one("check_settings", 2, &CHECK_SETTINGS)],
-    discovers: None,
-};
+static EXT_AUTHZ_PER_ROUTE: Message = Message::new(
+    "envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute",
+    &[one("check_settings", 2, &CHECK_SETTINGS)],
+);
 
-static CHECK_SETTINGS: Message = Message {
-    name: "envoy.extensions.filters.http.ext_authz.v3.CheckSettings",
-    fields: &[
+static CHECK_SETTINGS: Message = Message::new(
+    "envoy.extensions.filters.http.ext_authz.v3.CheckSettings",
+    &[
         one("grpc_service", 4, &GRPC_SERVICE).needed(),
         one("http_service", 5, &EXT_AUTHZ_HTTP_SERVICE).needed(),
     ],
-    discovers: None,
-};
+);
 
-static EXT_PROC: Message = Message {
-    name: "envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor",
-    fields: &[
+static EXT_PROC: Message = Message::new(
+    "envoy.extensions.filters.http.ext_proc.v3.ExternalProcessor",
+    &[
         one("grpc_service", 1, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 2)),
         one("http_service", 20, &EXT_PROC_HTTP_SERVICE).needed_unless(At("failure_mode_allow", 2)),
     ],
-    discovers: None,
-};
+);
 
-static EXT_PROC_HTTP_SERVICE: Message = Message {
-    name: "envoy.extensions.filters.http.ext_proc.v3.ExtProcHttpService",
-    fields: &[one("http_service", 1, &HTTP_SERVICE)],
-    discovers: None,
-};
+static EXT_PROC_HTTP_SERVICE: Message = Message::new(
+    "envoy.extensions.filters.http.ext_proc.v3.ExtProcHttpService",
+    &[one("http_service", 1, &HTTP_SERVICE)],
+);
 
-static EXT_PROC_PER_ROUTE: Message = Message {
-    name: "envoy.extensions.filters.http.ext_proc.v3.ExtProcPerRoute",
-    fields: &[one("overrides", 2, &EXT_PROC_OVERRIDES)],
-    discovers: None,
-};
+static EXT_PROC_PER_ROUTE: Message = Message::new(
+    "envoy.extensions.filters.http.ext_proc.v3.ExtProcPerRoute",
+    &[one("overrides", 2, &EXT_PROC_OVERRIDES)],
+);
 
-static EXT_PROC_OVERRIDES: Message = Message {
-    name: "envoy.extensions.filters.http.ext_proc.v3.ExtProcOverrides",
-    fields: &[one("grpc_service", 5, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 8))],
-    discovers: None,
-};
+static EXT_PROC_OVERRIDES: Message = Message::new(
+    "envoy.extensions.filters.http.ext_proc.v3.ExtProcOverrides",
+    &[one("grpc_service", 5, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 8))],
+);
 
-static RATE_LIMIT: Message = Message {
-    name: "envoy.extensions.filters.http.ratelimit.v3.RateLimit",
-    fields: &[
-        one("rate_limit_service", 7, &RATE_LIMIT_SERVICE).needed_if(At("failure_mode_deny", 5))
-    ],
-    discovers: None,
-};
+static RATE_LIMIT: Message = Message::new(
+    "envoy.extensions.filters.http.ratelimit.v3.RateLimit",
+    &[one("rate_limit_service", 7, &RATE_LIMIT_SERVICE).needed_if(At("failure_mode_deny", 5))],
+);
 
-static RATE_LIMIT_QUOTA: Message = Message {
-    name: "envoy.extensions.filters.http.rate_limit_quota.v3.RateLimitQuotaFilterConfig",
-    fields: &[one("rlqs_server", 1, &GRPC_SERVICE)],
-    discovers: None,
-};
+static RATE_LIMIT_QUOTA: Message = Message::new(
+    "envoy.extensions.filters.http.rate_limit_quota.v3.RateLimitQuotaFilterConfig",
+    &[one("rlqs_server", 1, &GRPC_SERVICE)],
+);
 
-static JWT_AUTHENTICATION: Message = Message {
-    name: "envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication",
-    fields: &[repeated(field(
+static JWT_AUTHENTICATION: Message = Message::new(
+    "envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication",
+    &[repeated(field(
         "providers",
         1,
         Holds::Entry(&Holds::Message(&JWT_PROVIDER)),
     ))],
-    discovers: None,
-};
+);
 
-static JWT_PROVIDER: Message = Message {
-    name: "envoy.extensions.filters.http.jwt_authn.v3.JwtProvider",
-    fields: &[one("remote_jwks", 3, &REMOTE_JWKS)],
-    discovers: None,
-};
+static JWT_PROVIDER: Message = Message::new(
+    "envoy.extensions.filters.http.jwt_authn.v3.JwtProvider",
+    &[one("remote_jwks", 3, &REMOTE_JWKS)],
+);
 
-static REMOTE_JWKS: Message = Message {
-    name: "envoy.extensions.filters.http.jwt_authn.v3.RemoteJwks",
-    fields: &[one("http_uri", 1, &HTTP_URI).needed()],
-    discovers: None,
-};
+static REMOTE_JWKS: Message = Message::new(
+    "envoy.extensions.filters.http.jwt_authn.v3.RemoteJwks",
+    &[one("http_uri", 1, &HTTP_URI).needed()],
+);
 
-static OAUTH2: Message = Message {
-    name: "envoy.extensions.filters.http.oauth2.v3.OAuth2",
-    fields: &[one("config", 1, &OAUTH2_CONFIG)],
-    discovers: None,
-};
+static OAUTH2: Message = Message::new(
+    "envoy.extensions.filters.http.oauth2.v3.OAuth2",
+    &[one("config", 1, &OAUTH2_CONFIG)],
+);
 
-static OAUTH2_PER_ROUTE: Message = Message {
-    name: "envoy.extensions.filters.http.oauth2.v3.OAuth2PerRoute",
-    fields: &[one("config", 1, &OAUTH2_CONFIG)],
-    discovers: None,
-};
+static OAUTH2_PER_ROUTE: Message = Message::new(
+    "envoy.extensions.filters.http.oauth2.v3.OAuth2PerRoute",
+    &[one("config", 1, &OAUTH2_CONFIG)],
+);
 
-static OAUTH2_CONFIG: Message = Message {
-    name: "envoy.extensions.filters.http.oauth2.v3.OAuth2Config",
-    fields: &[
+static OAUTH2_CONFIG: Message = Message::new(
+    "envoy.extensions.filters.http.oauth2.v3.OAuth2Config",
+    &[
         one("token_endpoint", 1, &HTTP_URI).needed(),
         one("credentials", 3, &OAUTH2_CREDENTIALS),
     ],
-    discovers: None,
-};
+);
 
-static OAUTH2_CREDENTIALS: Message = Message {
-    name: "envoy.extensions.filters.http.oauth2.v3.OAuth2Credentials",
-    fields: &[
+static OAUTH2_CREDENTIALS: Message = Message::new(
+    "envoy.extensions.filters.http.oauth2.v3.OAuth2Credentials",
+    &[
         one("token_secret", 2, &SDS_SECRET),
         one("hmac_secret", 3, &SDS_SECRET),
     ],
-    discovers: None,
-};
+);
 
-static CREDENTIAL_INJECTOR: Message = Message {
-    name: "envoy.extensions.filters.http.credential_injector.v3.CredentialInjector",
-    fields: &[one("credential", 3, &TYPED_EXTENSION_CONFIG)],
-    discovers: None,
-};
+static CREDENTIAL_INJECTOR: Message = Message::new(
+    "envoy.extensions.filters.http.credential_injector.v3.CredentialInjector",
+    &[one("credential", 3, &TYPED_EXTENSION_CONFIG)],
+);
 
-static GENERIC_CREDENTIAL: Message = Message {
-    name: "envoy.extensions.http.injected_credentials.generic.v3.Generic",
-    fields: &[one("credential", 1, &SDS_SECRET)],
-    discovers: None,
-};
+static GENERIC_CREDENTIAL: Message = Message::new(
+    "envoy.extensions.http.injected_credentials.generic.v3.Generic",
+    &[one("credential", 1, &SDS_SECRET)],
+);
 
-static OAUTH2_CREDENTIAL: Message = Message {
-    name: "envoy.extensions.http.injected_credentials.oauth2.v3.OAuth2",
-    fields: &[
+static OAUTH2_CREDENTIAL: Message = Message::new(
+    "envoy.extensions.http.injected_credentials.oauth2.v3.OAuth2",
+    &[
         one("token_endpoint", 1, &HTTP_URI),
         one("client_credentials", 3, &CLIENT_CREDENTIALS),
     ],
-    discovers: None,
-};
+);
 
-static CLIENT_CREDENTIALS: Message = Message {
-    name: "envoy.extensions.http.injected_credentials.oauth2.v3.OAuth2.ClientCredentials",
-    fields: &[one("client_secret", 2, &SDS_SECRET)],
-    discovers: None,
-};
+static CLIENT_CREDENTIALS: Message = Message::new(
+    "envoy.extensions.http.injected_credentials.oauth2.v3.OAuth2.ClientCredentials",
+    &[one("client_secret", 2, &SDS_SECRET)],
+);
 
-static GCP_AUTHENTICATION: Message = Message {
-    name: "envoy.extensions.filters.http.gcp_authn.v3.GcpAuthnFilterConfig",
-    fields: &[one("http_uri", 1, &HTTP_URI), uses_cluster("cluster", 5)],
-    discovers: None,
-};
+static GCP_AUTHENTICATION: Message = Message::new(
+    "envoy.extensions.filters.http.gcp_authn.v3.GcpAuthnFilterConfig",
+    &[one("http_uri", 1, &HTTP_URI), uses_cluster("cluster", 5)],
+);
 
-static CACHE: Message = Message {
-    name: "envoy.extensions.filters.http.cache_v2.v3.CacheV2Config",
-    fields: &[needs_cluster("override_upstream_cluster", 7)],
-    discovers: None,
-};
+static CACHE: Message = Message::new(
+    "envoy.extensions.filters.http.cache_v2.v3.CacheV2Config",
+    &[needs_cluster("override_upstream_cluster", 7)],
+);
 
-static MCP_ROUTER: Message = Message {
-    name: "envoy.extensions.filters.http.mcp_router.v3.McpRouter",
-    fields: &[many("servers", 1, &MCP_BACKEND)],
-    discovers: None,
-};
+static MCP_ROUTER: Message = Message::new(
+    "envoy.extensions.filters.http.mcp_router.v3.McpRouter",
+    &[many("servers", 1, &MCP_BACKEND)],
+);
 
-static MCP_BACKEND: Message = Message {
-    name: "envoy.extensions.filters.http.mcp_router.v3.McpRouter.McpBackend",
-    fields: &[one("mcp_cluster", 2, &MCP_CLUSTER)],
-    discovers: None,
-};
+static MCP_BACKEND: Message = Message::new(
+    "envoy.extensions.filters.http.mcp_router.v3.McpRouter.McpBackend",
+    &[one("mcp_cluster", 2, &MCP_CLUSTER)],
+);
 
-static MCP_CLUSTER: Message = Message {
-    name: "envoy.extensions.filters.http.mcp_router.v3.McpRouter.McpCluster",
-    fields: &[needs_cluster("cluster", 1)],
-    discovers: None,
-};
+static MCP_CLUSTER: Message = Message::new(
+    "envoy.extensions.filters.http.mcp_router.v3.McpRouter.McpCluster",
+    &[needs_cluster("cluster", 1)],
+);
 
-static HEALTH_CHECK: Message = Message {
-    name: "envoy.extensions.filters.http.health_check.v3.HealthCheck",
-    fields: &[many("cluster_min_healthy_percentages", 4, &WATCHED_CLUSTER)],
-    discovers: None,
-};
+static HEALTH_CHECK: Message = Message::new(
+    "envoy.extensions.filters.http.health_check.v3.HealthCheck",
+    &[many("cluster_min_healthy_percentages", 4, &WATCHED_CLUSTER)],
+);
 
 /// Soft, because only the proxy's own health depends on the cluster, which is often in the bootstrap.
-static WATCHED_CLUSTER: Message = Message {
-    name: "envoy.extensions.filters.http.health_check.v3.HealthCheck.ClusterMinHealthyPercentagesEntry",
-    fields: &[uses_cluster("key", 1)],
-    discovers: None,
-};
+static WATCHED_CLUSTER: Message = Message::new(
+    "envoy.extensions.filters.http.health_check.v3.HealthCheck.ClusterMinHealthyPercentagesEntry",
+    &[uses_cluster("key", 1)],
+);

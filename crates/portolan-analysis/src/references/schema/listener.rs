@@ -8,9 +8,9 @@ use super::services::{ACCESS_LOG, GRPC_SERVICE, HTTP_URI, RATE_LIMIT_SERVICE};
 use super::tls::TRANSPORT_SOCKET;
 use super::{At, Discovers, Message, Unnamed, any, many, needs_cluster, one};
 
-pub(super) static LISTENER: Message = Message {
-    name: "envoy.config.listener.v3.Listener",
-    fields: &[
+pub(super) static LISTENER: Message = Message::new(
+    "envoy.config.listener.v3.Listener",
+    &[
         many("filter_chains", 3, &FILTER_CHAIN),
         one("default_filter_chain", 25, &FILTER_CHAIN),
         many("listener_filters", 9, &LISTENER_FILTER),
@@ -18,8 +18,7 @@ pub(super) static LISTENER: Message = Message {
         many("access_log", 22, &ACCESS_LOG),
         one("udp_listener_config", 18, &UDP_LISTENER_CONFIG),
     ],
-    discovers: None,
-};
+);
 
 pub(super) const IN_ANY: &[&Message] = &[
     &HTTP_CONNECTION_MANAGER,
@@ -35,36 +34,32 @@ pub(super) const IN_ANY: &[&Message] = &[
     &REVERSE_TUNNEL,
 ];
 
-pub(crate) static FILTER_CHAIN: Message = Message {
-    name: "envoy.config.listener.v3.FilterChain",
-    fields: &[
+pub(crate) static FILTER_CHAIN: Message = Message::new(
+    "envoy.config.listener.v3.FilterChain",
+    &[
         many("filters", 3, &FILTER),
         one("transport_socket", 6, &TRANSPORT_SOCKET),
     ],
-    discovers: None,
-};
+);
 
-static API_LISTENER: Message = Message {
-    name: "envoy.config.listener.v3.ApiListener",
-    fields: &[any("api_listener", 1)],
-    discovers: None,
-};
+static API_LISTENER: Message = Message::new(
+    "envoy.config.listener.v3.ApiListener",
+    &[any("api_listener", 1)],
+);
 
-static UDP_LISTENER_CONFIG: Message = Message {
-    name: "envoy.config.listener.v3.UdpListenerConfig",
-    fields: &[one("quic_options", 7, &QUIC_PROTOCOL_OPTIONS)],
-    discovers: None,
-};
+static UDP_LISTENER_CONFIG: Message = Message::new(
+    "envoy.config.listener.v3.UdpListenerConfig",
+    &[one("quic_options", 7, &QUIC_PROTOCOL_OPTIONS)],
+);
 
-static QUIC_PROTOCOL_OPTIONS: Message = Message {
-    name: "envoy.config.listener.v3.QuicProtocolOptions",
-    fields: &[one(
+static QUIC_PROTOCOL_OPTIONS: Message = Message::new(
+    "envoy.config.listener.v3.QuicProtocolOptions",
+    &[one(
         "connection_id_generator_config",
         8,
         &TYPED_EXTENSION_CONFIG,
     )],
-    discovers: None,
-};
+);
 
 static FILTER: Message = Message {
     name: "envoy.config.listener.v3.Filter",
@@ -102,9 +97,9 @@ pub(super) static HTTP_FILTER: Message = Message {
     )),
 };
 
-static HTTP_CONNECTION_MANAGER: Message = Message {
-    name: "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
-    fields: &[
+static HTTP_CONNECTION_MANAGER: Message = Message::new(
+    "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager",
+    &[
         one("rds", 3, &RDS),
         one("route_config", 4, &ROUTE_CONFIGURATION),
         one("scoped_routes", 31, &SCOPED_ROUTES),
@@ -113,14 +108,12 @@ static HTTP_CONNECTION_MANAGER: Message = Message {
         many("access_log", 13, &ACCESS_LOG),
         one("tracing", 7, &TRACING),
     ],
-    discovers: None,
-};
+);
 
-static ENVOY_MOBILE_HTTP_CONNECTION_MANAGER: Message = Message {
-    name: "envoy.extensions.filters.network.http_connection_manager.v3.EnvoyMobileHttpConnectionManager",
-    fields: &[one("config", 1, &HTTP_CONNECTION_MANAGER)],
-    discovers: None,
-};
+static ENVOY_MOBILE_HTTP_CONNECTION_MANAGER: Message = Message::new(
+    "envoy.extensions.filters.network.http_connection_manager.v3.EnvoyMobileHttpConnectionManager",
+    &[one("config", 1, &HTTP_CONNECTION_MANAGER)],
+);
 
 static RDS: Message = Message {
     name: "envoy.extensions.filters.network.http_connection_manager.v3.Rds",
@@ -133,24 +126,22 @@ static RDS: Message = Message {
     )),
 };
 
-static SCOPED_ROUTES: Message = Message {
-    name: "envoy.extensions.filters.network.http_connection_manager.v3.ScopedRoutes",
-    fields: &[
+static SCOPED_ROUTES: Message = Message::new(
+    "envoy.extensions.filters.network.http_connection_manager.v3.ScopedRoutes",
+    &[
         one("scoped_route_configurations_list", 4, &SCOPED_ROUTE_LIST),
         one("scoped_rds", 5, &SCOPED_RDS),
     ],
-    discovers: None,
-};
+);
 
-static SCOPED_ROUTE_LIST: Message = Message {
-    name: "envoy.extensions.filters.network.http_connection_manager.v3.ScopedRouteConfigurationsList",
-    fields: &[many(
+static SCOPED_ROUTE_LIST: Message = Message::new(
+    "envoy.extensions.filters.network.http_connection_manager.v3.ScopedRouteConfigurationsList",
+    &[many(
         "scoped_route_configurations",
         1,
         &SCOPED_ROUTE_CONFIGURATION,
     )],
-    discovers: None,
-};
+);
 
 static SCOPED_RDS: Message = Message {
     name: "envoy.extensions.filters.network.http_connection_manager.v3.ScopedRds",
@@ -166,57 +157,50 @@ static SCOPED_RDS: Message = Message {
     ),
 };
 
-static UPGRADE_CONFIG: Message = Message {
-    name: "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.UpgradeConfig",
-    fields: &[many("filters", 2, &HTTP_FILTER)],
-    discovers: None,
-};
+static UPGRADE_CONFIG: Message = Message::new(
+    "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.UpgradeConfig",
+    &[many("filters", 2, &HTTP_FILTER)],
+);
 
-pub(super) static TRACING: Message = Message {
-    name: "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing",
-    fields: &[one("provider", 9, &TRACING_PROVIDER)],
-    discovers: None,
-};
+pub(super) static TRACING: Message = Message::new(
+    "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing",
+    &[one("provider", 9, &TRACING_PROVIDER)],
+);
 
-static TRACING_PROVIDER: Message = Message {
-    name: "envoy.config.trace.v3.Tracing.Http",
-    fields: &[any("typed_config", 3)],
-    discovers: None,
-};
+static TRACING_PROVIDER: Message = Message::new(
+    "envoy.config.trace.v3.Tracing.Http",
+    &[any("typed_config", 3)],
+);
 
-pub(crate) static TCP_PROXY: Message = Message {
-    name: "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
-    fields: &[
+pub(crate) static TCP_PROXY: Message = Message::new(
+    "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy",
+    &[
         needs_cluster("cluster", 2),
         one("weighted_clusters", 10, &TCP_WEIGHTED_CLUSTER),
         many("access_log", 5, &ACCESS_LOG),
     ],
-    discovers: None,
-};
+);
 
-static TCP_WEIGHTED_CLUSTER: Message = Message {
-    name: "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy.WeightedCluster",
-    fields: &[many("clusters", 1, &TCP_CLUSTER_WEIGHT)],
-    discovers: None,
-};
+static TCP_WEIGHTED_CLUSTER: Message = Message::new(
+    "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy.WeightedCluster",
+    &[many("clusters", 1, &TCP_CLUSTER_WEIGHT)],
+);
 
-static TCP_CLUSTER_WEIGHT: Message = Message {
-    name: "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy.WeightedCluster.ClusterWeight",
-    fields: &[needs_cluster("name", 1)],
-    discovers: None,
-};
+static TCP_CLUSTER_WEIGHT: Message = Message::new(
+    "envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy.WeightedCluster.ClusterWeight",
+    &[needs_cluster("name", 1)],
+);
 
-pub(super) static UDP_PROXY: Message = Message {
-    name: "envoy.extensions.filters.udp.udp_proxy.v3.UdpProxyConfig",
-    fields: &[
+pub(super) static UDP_PROXY: Message = Message::new(
+    "envoy.extensions.filters.udp.udp_proxy.v3.UdpProxyConfig",
+    &[
         needs_cluster("cluster", 2),
         one("matcher", 9, &MATCHER),
         many("access_log", 8, &ACCESS_LOG),
         many("proxy_access_log", 10, &ACCESS_LOG),
         many("session_filters", 11, &UDP_SESSION_FILTER),
     ],
-    discovers: None,
-};
+);
 
 static UDP_SESSION_FILTER: Message = Message {
     name: "envoy.extensions.filters.udp.udp_proxy.v3.UdpProxyConfig.SessionFilter",
@@ -230,58 +214,47 @@ static UDP_SESSION_FILTER: Message = Message {
     )),
 };
 
-static UDP_ROUTE: Message = Message {
-    name: "envoy.extensions.filters.udp.udp_proxy.v3.Route",
-    fields: &[needs_cluster("cluster", 1)],
-    discovers: None,
-};
+static UDP_ROUTE: Message = Message::new(
+    "envoy.extensions.filters.udp.udp_proxy.v3.Route",
+    &[needs_cluster("cluster", 1)],
+);
 
-static NETWORK_EXT_AUTHZ: Message = Message {
-    name: "envoy.extensions.filters.network.ext_authz.v3.ExtAuthz",
-    fields: &[one("grpc_service", 2, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 3))],
-    discovers: None,
-};
+static NETWORK_EXT_AUTHZ: Message = Message::new(
+    "envoy.extensions.filters.network.ext_authz.v3.ExtAuthz",
+    &[one("grpc_service", 2, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 3))],
+);
 
-static NETWORK_EXT_PROC: Message = Message {
-    name: "envoy.extensions.filters.network.ext_proc.v3.NetworkExternalProcessor",
-    fields: &[one("grpc_service", 1, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 2))],
-    discovers: None,
-};
+static NETWORK_EXT_PROC: Message = Message::new(
+    "envoy.extensions.filters.network.ext_proc.v3.NetworkExternalProcessor",
+    &[one("grpc_service", 1, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 2))],
+);
 
-static NETWORK_RATE_LIMIT: Message = Message {
-    name: "envoy.extensions.filters.network.ratelimit.v3.RateLimit",
-    fields: &[
-        one("rate_limit_service", 6, &RATE_LIMIT_SERVICE).needed_if(At("failure_mode_deny", 5))
-    ],
-    discovers: None,
-};
+static NETWORK_RATE_LIMIT: Message = Message::new(
+    "envoy.extensions.filters.network.ratelimit.v3.RateLimit",
+    &[one("rate_limit_service", 6, &RATE_LIMIT_SERVICE).needed_if(At("failure_mode_deny", 5))],
+);
 
-static UDP_EXT_AUTHZ: Message = Message {
-    name: "envoy.extensions.filters.udp.udp_proxy.session.ext_authz.v3.FilterConfig",
-    fields: &[one("grpc_service", 2, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 3))],
-    discovers: None,
-};
+static UDP_EXT_AUTHZ: Message = Message::new(
+    "envoy.extensions.filters.udp.udp_proxy.session.ext_authz.v3.FilterConfig",
+    &[one("grpc_service", 2, &GRPC_SERVICE).needed_unless(At("failure_mode_allow", 3))],
+);
 
-static TUNNEL_HTTP_CONNECTION_MANAGER: Message = Message {
-    name: "envoy.extensions.filters.network.reverse_tunnel.v3.DrainAwareHttpConnectionManager",
-    fields: &[one("hcm_config", 1, &HTTP_CONNECTION_MANAGER)],
-    discovers: None,
-};
+static TUNNEL_HTTP_CONNECTION_MANAGER: Message = Message::new(
+    "envoy.extensions.filters.network.reverse_tunnel.v3.DrainAwareHttpConnectionManager",
+    &[one("hcm_config", 1, &HTTP_CONNECTION_MANAGER)],
+);
 
-static REVERSE_TUNNEL: Message = Message {
-    name: "envoy.extensions.filters.network.reverse_tunnel.v3.ReverseTunnel",
-    fields: &[one("jwt_validator", 10, &JWT_VALIDATOR)],
-    discovers: None,
-};
+static REVERSE_TUNNEL: Message = Message::new(
+    "envoy.extensions.filters.network.reverse_tunnel.v3.ReverseTunnel",
+    &[one("jwt_validator", 10, &JWT_VALIDATOR)],
+);
 
-static JWT_VALIDATOR: Message = Message {
-    name: "envoy.extensions.filters.common.jwks.v3.JwtHandshakeValidator",
-    fields: &[one("remote_jwks", 8, &REMOTE_JWKS)],
-    discovers: None,
-};
+static JWT_VALIDATOR: Message = Message::new(
+    "envoy.extensions.filters.common.jwks.v3.JwtHandshakeValidator",
+    &[one("remote_jwks", 8, &REMOTE_JWKS)],
+);
 
-static REMOTE_JWKS: Message = Message {
-    name: "envoy.extensions.filters.common.jwks.v3.RemoteJwks",
-    fields: &[one("http_uri", 1, &HTTP_URI).needed()],
-    discovers: None,
-};
+static REMOTE_JWKS: Message = Message::new(
+    "envoy.extensions.filters.common.jwks.v3.RemoteJwks",
+    &[one("http_uri", 1, &HTTP_URI).needed()],
+);

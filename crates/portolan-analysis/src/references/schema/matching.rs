@@ -2,11 +2,8 @@
 
 use super::{At, Discovers, Field, Holds, Message, any, field, many, one, repeated};
 
-pub(super) static TYPED_EXTENSION_CONFIG: Message = Message {
-    name: "envoy.config.core.v3.TypedExtensionConfig",
-    fields: TYPED_CONFIG,
-    discovers: None,
-};
+pub(super) static TYPED_EXTENSION_CONFIG: Message =
+    Message::new("envoy.config.core.v3.TypedExtensionConfig", TYPED_CONFIG);
 
 pub(super) const IN_ANY: &[&Message] = &[
     &EXTENSION_WITH_MATCHER,
@@ -18,104 +15,88 @@ pub(super) const IN_ANY: &[&Message] = &[
     &SERVER_NAME_MATCHER,
 ];
 
-static ACTION: Message = Message {
-    name: "xds.core.v3.TypedExtensionConfig",
-    fields: TYPED_CONFIG,
-    discovers: None,
-};
+static ACTION: Message = Message::new("xds.core.v3.TypedExtensionConfig", TYPED_CONFIG);
 
 const TYPED_CONFIG: &[Field] = &[any("typed_config", 2)];
 
-pub(crate) static MATCHER: Message = Message {
-    name: "xds.type.matcher.v3.Matcher",
-    fields: &[
+pub(crate) static MATCHER: Message = Message::new(
+    "xds.type.matcher.v3.Matcher",
+    &[
         one("matcher_list", 1, &MATCHER_LIST),
         one("matcher_tree", 2, &MATCHER_TREE),
         one("on_no_match", 3, &ON_MATCH),
     ],
-    discovers: None,
-};
+);
 
-static MATCHER_LIST: Message = Message {
-    name: "xds.type.matcher.v3.Matcher.MatcherList",
-    fields: &[many("matchers", 1, &FIELD_MATCHER)],
-    discovers: None,
-};
+static MATCHER_LIST: Message = Message::new(
+    "xds.type.matcher.v3.Matcher.MatcherList",
+    &[many("matchers", 1, &FIELD_MATCHER)],
+);
 
-static FIELD_MATCHER: Message = Message {
-    name: "xds.type.matcher.v3.Matcher.MatcherList.FieldMatcher",
-    fields: &[one("on_match", 2, &ON_MATCH)],
-    discovers: None,
-};
+static FIELD_MATCHER: Message = Message::new(
+    "xds.type.matcher.v3.Matcher.MatcherList.FieldMatcher",
+    &[one("on_match", 2, &ON_MATCH)],
+);
 
-static MATCHER_TREE: Message = Message {
-    name: "xds.type.matcher.v3.Matcher.MatcherTree",
-    fields: &[
+static MATCHER_TREE: Message = Message::new(
+    "xds.type.matcher.v3.Matcher.MatcherTree",
+    &[
         one("exact_match_map", 2, &MATCH_MAP),
         one("prefix_match_map", 3, &MATCH_MAP),
         one("custom_match", 4, &ACTION),
     ],
-    discovers: None,
-};
+);
 
-static MATCH_MAP: Message = Message {
-    name: "xds.type.matcher.v3.Matcher.MatcherTree.MatchMap",
-    fields: &[repeated(field(
+static MATCH_MAP: Message = Message::new(
+    "xds.type.matcher.v3.Matcher.MatcherTree.MatchMap",
+    &[repeated(field(
         "map",
         1,
         Holds::Entry(&Holds::Message(&ON_MATCH)),
     ))],
-    discovers: None,
-};
+);
 
-static IP_MATCHER: Message = Message {
-    name: "xds.type.matcher.v3.IPMatcher",
-    fields: &[many("range_matchers", 1, &IP_RANGE_MATCHER)],
-    discovers: None,
-};
+static IP_MATCHER: Message = Message::new(
+    "xds.type.matcher.v3.IPMatcher",
+    &[many("range_matchers", 1, &IP_RANGE_MATCHER)],
+);
 
-static IP_RANGE_MATCHER: Message = Message {
-    name: "xds.type.matcher.v3.IPMatcher.IPRangeMatcher",
-    fields: &[one("on_match", 2, &ON_MATCH)],
-    discovers: None,
-};
+static IP_RANGE_MATCHER: Message = Message::new(
+    "xds.type.matcher.v3.IPMatcher.IPRangeMatcher",
+    &[one("on_match", 2, &ON_MATCH)],
+);
 
-static SERVER_NAME_MATCHER: Message = Message {
-    name: "xds.type.matcher.v3.ServerNameMatcher",
-    fields: &[many("domain_matchers", 1, &DOMAIN_MATCHER)],
-    discovers: None,
-};
+static SERVER_NAME_MATCHER: Message = Message::new(
+    "xds.type.matcher.v3.ServerNameMatcher",
+    &[many("domain_matchers", 1, &DOMAIN_MATCHER)],
+);
 
-static DOMAIN_MATCHER: Message = Message {
-    name: "xds.type.matcher.v3.ServerNameMatcher.DomainMatcher",
-    fields: &[one("on_match", 2, &ON_MATCH)],
-    discovers: None,
-};
+static DOMAIN_MATCHER: Message = Message::new(
+    "xds.type.matcher.v3.ServerNameMatcher.DomainMatcher",
+    &[one("on_match", 2, &ON_MATCH)],
+);
 
-static ON_MATCH: Message = Message {
-    name: "xds.type.matcher.v3.Matcher.OnMatch",
-    fields: &[one("matcher", 1, &MATCHER), one("action", 2, &ACTION)],
-    discovers: None,
-};
+static ON_MATCH: Message = Message::new(
+    "xds.type.matcher.v3.Matcher.OnMatch",
+    &[one("matcher", 1, &MATCHER), one("action", 2, &ACTION)],
+);
 
-static EXTENSION_WITH_MATCHER: Message = Message {
-    name: "envoy.extensions.common.matching.v3.ExtensionWithMatcher",
-    fields: &[
+static EXTENSION_WITH_MATCHER: Message = Message::new(
+    "envoy.extensions.common.matching.v3.ExtensionWithMatcher",
+    &[
         one("xds_matcher", 3, &MATCHER),
         one("extension_config", 2, &TYPED_EXTENSION_CONFIG),
     ],
-    discovers: None,
-};
+);
 
-static EXTENSION_WITH_MATCHER_PER_ROUTE: Message = Message {
-    name: "envoy.extensions.common.matching.v3.ExtensionWithMatcherPerRoute",
-    fields: &[one("xds_matcher", 1, &MATCHER)],
-    discovers: None,
-};
+static EXTENSION_WITH_MATCHER_PER_ROUTE: Message = Message::new(
+    "envoy.extensions.common.matching.v3.ExtensionWithMatcherPerRoute",
+    &[one("xds_matcher", 1, &MATCHER)],
+);
 
-static COMPOSITE: Message = Message {
-    name: "envoy.extensions.filters.http.composite.v3.Composite",
-    fields: &[
+static COMPOSITE: Message = Message::new(
+    "envoy.extensions.filters.http.composite.v3.Composite",
+    &[
         repeated(field(
             "named_filter_chains",
             1,
@@ -123,24 +104,21 @@ static COMPOSITE: Message = Message {
         )),
         one("matcher", 2, &MATCHER),
     ],
-    discovers: None,
-};
+);
 
-static COMPOSITE_PER_ROUTE: Message = Message {
-    name: "envoy.extensions.filters.http.composite.v3.CompositePerRoute",
-    fields: &[one("matcher", 1, &MATCHER)],
-    discovers: None,
-};
+static COMPOSITE_PER_ROUTE: Message = Message::new(
+    "envoy.extensions.filters.http.composite.v3.CompositePerRoute",
+    &[one("matcher", 1, &MATCHER)],
+);
 
-static EXECUTE_FILTER_ACTION: Message = Message {
-    name: "envoy.extensions.filters.http.composite.v3.ExecuteFilterAction",
-    fields: &[
+static EXECUTE_FILTER_ACTION: Message = Message::new(
+    "envoy.extensions.filters.http.composite.v3.ExecuteFilterAction",
+    &[
         one("typed_config", 1, &TYPED_EXTENSION_CONFIG),
         one("dynamic_config", 2, &DYNAMIC_CONFIG),
         one("filter_chain", 4, &COMPOSITE_CHAIN),
     ],
-    discovers: None,
-};
+);
 
 static DYNAMIC_CONFIG: Message = Message {
     name: "envoy.extensions.filters.http.composite.v3.DynamicConfig",
@@ -151,14 +129,12 @@ static DYNAMIC_CONFIG: Message = Message {
     )),
 };
 
-static COMPOSITE_CHAIN: Message = Message {
-    name: "envoy.extensions.filters.http.composite.v3.FilterChainConfiguration",
-    fields: &[many("typed_config", 1, &TYPED_EXTENSION_CONFIG)],
-    discovers: None,
-};
+static COMPOSITE_CHAIN: Message = Message::new(
+    "envoy.extensions.filters.http.composite.v3.FilterChainConfiguration",
+    &[many("typed_config", 1, &TYPED_EXTENSION_CONFIG)],
+);
 
-pub(super) static EXTENSION_SOURCE: Message = Message {
-    name: "envoy.config.core.v3.ExtensionConfigSource",
-    fields: &[any("default_config", 2)],
-    discovers: None,
-};
+pub(super) static EXTENSION_SOURCE: Message = Message::new(
+    "envoy.config.core.v3.ExtensionConfigSource",
+    &[any("default_config", 2)],
+);

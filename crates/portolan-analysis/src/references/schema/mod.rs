@@ -45,6 +45,17 @@ pub(crate) struct Message {
     pub(crate) discovers: Option<Discovers>,
 }
 
+impl Message {
+    /// A message that requests no resource itself.
+    const fn new(name: &'static str, fields: &'static [Field]) -> Self {
+        Self {
+            name,
+            fields,
+            discovers: None,
+        }
+    }
+}
+
 /// A field that contains the name of a resource, or a message with such a field.
 pub(crate) struct Field {
     pub(crate) name: &'static str,
@@ -84,8 +95,8 @@ impl Field {
 }
 
 pub(crate) enum Holds {
-    /// The name of a resource.
-    Name(TypeUrl, Strength),
+    /// The name of a resource. A `TypeUrl` by value has a destructor, which would keep the arguments of [`Message::new`] from being static.
+    Name(&'static TypeUrl, Strength),
     /// The name of a secret that the enclosing [`ON_DEMAND_SELECTOR`] requests. The reference is soft, because a resolver
     /// can provide the secret on demand.
     SelectedSecret,
@@ -338,12 +349,20 @@ const fn field(name: &'static str, number: u32, holds: Holds) -> Field {
 
 /// The name of a cluster that the message needs to work.
 const fn needs_cluster(name: &'static str, number: u32) -> Field {
-    field(name, number, Holds::Name(CLUSTER, Strength::Hard))
+    field(
+        name,
+        number,
+        Holds::Name(const { &CLUSTER }, Strength::Hard),
+    )
 }
 
 /// The name of a cluster that the message can work without.
 const fn uses_cluster(name: &'static str, number: u32) -> Field {
-    field(name, number, Holds::Name(CLUSTER, Strength::Soft))
+    field(
+        name,
+        number,
+        Holds::Name(const { &CLUSTER }, Strength::Soft),
+    )
 }
 
 const fn one(name: &'static str, number: u32, message: &'static Message) -> Field {

@@ -29,30 +29,28 @@ pub(crate) static ROUTE_CONFIGURATION: Message = Message {
     ),
 };
 
-pub(super) static SCOPED_ROUTE_CONFIGURATION: Message = Message {
-    name: "envoy.config.route.v3.ScopedRouteConfiguration",
-    fields: &[
+pub(super) static SCOPED_ROUTE_CONFIGURATION: Message = Message::new(
+    "envoy.config.route.v3.ScopedRouteConfiguration",
+    &[
         field(
             "route_configuration_name",
             2,
-            Holds::Name(ROUTE_TABLE, Strength::Hard),
+            Holds::Name(const { &ROUTE_TABLE }, Strength::Hard),
         ),
         one("route_configuration", 5, &ROUTE_CONFIGURATION),
     ],
-    discovers: None,
-};
+);
 
-pub(crate) static VIRTUAL_HOST: Message = Message {
-    name: "envoy.config.route.v3.VirtualHost",
-    fields: &[
+pub(crate) static VIRTUAL_HOST: Message = Message::new(
+    "envoy.config.route.v3.VirtualHost",
+    &[
         many("routes", 3, &ROUTE),
         one("matcher", 21, &MATCHER),
         many("request_mirror_policies", 22, &REQUEST_MIRROR_POLICY),
         any_by_key("typed_per_filter_config", 15),
         many("route_specifiers", 26, &TYPED_EXTENSION_CONFIG),
     ],
-    discovers: None,
-};
+);
 
 /// If a virtual host uses a match tree, its routes are in an `Any`.
 pub(super) const IN_ANY: &[&Message] = &[
@@ -65,25 +63,23 @@ pub(super) const IN_ANY: &[&Message] = &[
     &PRIORITY_GROUPS,
 ];
 
-pub(crate) static ROUTE: Message = Message {
-    name: "envoy.config.route.v3.Route",
-    fields: &[
+pub(crate) static ROUTE: Message = Message::new(
+    "envoy.config.route.v3.Route",
+    &[
         one("route", 2, &ROUTE_ACTION),
         any_by_key("typed_per_filter_config", 13),
         many("route_specifiers", 21, &TYPED_EXTENSION_CONFIG),
     ],
-    discovers: None,
-};
+);
 
-static ROUTE_LIST: Message = Message {
-    name: "envoy.config.route.v3.RouteList",
-    fields: &[many("routes", 1, &ROUTE)],
-    discovers: None,
-};
+static ROUTE_LIST: Message = Message::new(
+    "envoy.config.route.v3.RouteList",
+    &[many("routes", 1, &ROUTE)],
+);
 
-pub(crate) static ROUTE_ACTION: Message = Message {
-    name: "envoy.config.route.v3.RouteAction",
-    fields: &[
+pub(crate) static ROUTE_ACTION: Message = Message::new(
+    "envoy.config.route.v3.RouteAction",
+    &[
         needs_cluster("cluster", 1),
         one("weighted_clusters", 3, &WEIGHTED_CLUSTER),
         one(
@@ -93,74 +89,63 @@ pub(crate) static ROUTE_ACTION: Message = Message {
         ),
         many("request_mirror_policies", 30, &REQUEST_MIRROR_POLICY),
     ],
-    discovers: None,
-};
+);
 
-pub(super) static WEIGHTED_CLUSTER: Message = Message {
-    name: "envoy.config.route.v3.WeightedCluster",
-    fields: &[many("clusters", 1, &CLUSTER_WEIGHT)],
-    discovers: None,
-};
+pub(super) static WEIGHTED_CLUSTER: Message = Message::new(
+    "envoy.config.route.v3.WeightedCluster",
+    &[many("clusters", 1, &CLUSTER_WEIGHT)],
+);
 
 /// Includes clusters with weight 0, because the weight can change at run time, and clients check them as well.
-pub(crate) static CLUSTER_WEIGHT: Message = Message {
-    name: "envoy.config.route.v3.WeightedCluster.ClusterWeight",
-    fields: &[
+pub(crate) static CLUSTER_WEIGHT: Message = Message::new(
+    "envoy.config.route.v3.WeightedCluster.ClusterWeight",
+    &[
         needs_cluster("name", 1),
         any_by_key("typed_per_filter_config", 10),
     ],
-    discovers: None,
-};
+);
 
-pub(crate) static REQUEST_MIRROR_POLICY: Message = Message {
-    name: "envoy.config.route.v3.RouteAction.RequestMirrorPolicy",
-    fields: &[needs_cluster("cluster", 1)],
-    discovers: None,
-};
+pub(crate) static REQUEST_MIRROR_POLICY: Message = Message::new(
+    "envoy.config.route.v3.RouteAction.RequestMirrorPolicy",
+    &[needs_cluster("cluster", 1)],
+);
 
-pub(crate) static CLUSTER_SPECIFIER_PLUGIN: Message = Message {
-    name: "envoy.config.route.v3.ClusterSpecifierPlugin",
-    fields: &[one("extension", 1, &TYPED_EXTENSION_CONFIG)],
-    discovers: None,
-};
+pub(crate) static CLUSTER_SPECIFIER_PLUGIN: Message = Message::new(
+    "envoy.config.route.v3.ClusterSpecifierPlugin",
+    &[one("extension", 1, &TYPED_EXTENSION_CONFIG)],
+);
 
-static LUA_CLUSTER_SPECIFIER: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.lua.v3.LuaConfig",
-    fields: &[uses_cluster("default_cluster", 2)],
-    discovers: None,
-};
+static LUA_CLUSTER_SPECIFIER: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.lua.v3.LuaConfig",
+    &[uses_cluster("default_cluster", 2)],
+);
 
-static MATCHER_CLUSTER_SPECIFIER: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.matcher.v3.MatcherClusterSpecifier",
-    fields: &[one("cluster_matcher", 1, &MATCHER)],
-    discovers: None,
-};
+static MATCHER_CLUSTER_SPECIFIER: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.matcher.v3.MatcherClusterSpecifier",
+    &[one("cluster_matcher", 1, &MATCHER)],
+);
 
-static CLUSTER_ACTION: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.matcher.v3.ClusterAction",
-    fields: &[uses_cluster("cluster", 1)],
-    discovers: None,
-};
+static CLUSTER_ACTION: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.matcher.v3.ClusterAction",
+    &[uses_cluster("cluster", 1)],
+);
 
 /// Sends each attempt of a request to the next group. Envoy validates these clusters like those of `weighted_clusters`.
-pub(crate) static PRIORITY_GROUPS: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier",
-    fields: &[many(GROUPS.0, GROUPS.1, &PRIORITY_GROUP)],
-    discovers: None,
-};
+pub(crate) static PRIORITY_GROUPS: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroupClusterSpecifier",
+    &[many(GROUPS.0, GROUPS.1, &PRIORITY_GROUP)],
+);
 
-static PRIORITY_GROUP: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroup",
-    fields: &[many(GROUP_MEMBERS.0, GROUP_MEMBERS.1, &GROUP_MEMBER)],
-    discovers: None,
-};
+static PRIORITY_GROUP: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.priority_group.v3.PriorityGroup",
+    &[many(GROUP_MEMBERS.0, GROUP_MEMBERS.1, &GROUP_MEMBER)],
+);
 
 /// Its fields have the same numbers as the name and the weight of a [`CLUSTER_WEIGHT`].
-static GROUP_MEMBER: Message = Message {
-    name: "envoy.extensions.router.cluster_specifiers.priority_group.v3.ClusterWeight",
-    fields: &[needs_cluster("cluster_name", 1)],
-    discovers: None,
-};
+static GROUP_MEMBER: Message = Message::new(
+    "envoy.extensions.router.cluster_specifiers.priority_group.v3.ClusterWeight",
+    &[needs_cluster("cluster_name", 1)],
+);
 
 pub(crate) const GROUPS: At = At("priority_groups", 1);
 /// With this field, a filter can replace the groups of a request.
@@ -171,8 +156,5 @@ pub(crate) const GROUP_MEMBERS: At = At("clusters", 2);
 pub(crate) const PLUGIN_CONFIG: [At; 2] = [At("extension", 1), At("typed_config", 2)];
 
 /// The configuration of a filter for a route, and whether it is enabled.
-static FILTER_CONFIG: Message = Message {
-    name: "envoy.config.route.v3.FilterConfig",
-    fields: &[any("config", 1)],
-    discovers: None,
-};
+static FILTER_CONFIG: Message =
+    Message::new("envoy.config.route.v3.FilterConfig", &[any("config", 1)]);
