@@ -11,7 +11,7 @@ use portolan_core::internal::protobuf::{Value, fields, repeated};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use crate::encode::delimit;
-use crate::schema::Schema;
+use crate::schema::message_type;
 
 /// A message up to this encoded size stays whole.
 const MAX_WHOLE: usize = 32 * 1024;
@@ -29,10 +29,6 @@ type Replacements = Both<HashMap<(u32, usize), Vec<u8>>>;
 #[must_use]
 pub fn abridge(type_url: &str, bodies: [&[u8]; 2]) -> Option<[Vec<u8>; 2]> {
     abridge_message(&message_type(type_url)?, bodies, 0)
-}
-
-fn message_type(type_url: &str) -> Option<MessageDescriptor> {
-    Schema::default().find(type_url.rsplit('/').next()?)
 }
 
 fn abridge_message(

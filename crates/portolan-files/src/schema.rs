@@ -6,6 +6,11 @@ use prost_reflect::{DescriptorError, DescriptorPool, MessageDescriptor};
 
 use crate::partial_schema;
 
+/// The type of the xDS APIs that a type URL names.
+pub(crate) fn message_type(type_url: &str) -> Option<MessageDescriptor> {
+    Schema::default().find(type_url.rsplit('/').next()?)
+}
+
 /// Message types by name: those of the xDS APIs, and those of the user.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Schema {

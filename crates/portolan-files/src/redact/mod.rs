@@ -1,6 +1,5 @@
 //! Finds the secrets in a message and removes them. The fleet page and the stores rely on this one decision.
 
-mod any;
 mod content;
 mod fields;
 mod plain;
@@ -18,12 +17,15 @@ use portolan_types::prost_types::{self, Struct};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MapKey, ReflectMessage as _, Value};
 
-use self::any::{MAX_DEPTH, message_type};
 use self::content::{has_key, is_binary_key, is_web_key, may_have_key, without_keys};
 use self::fields::Sensitivity;
 pub(crate) use self::fields::{has_sensitive_field, is_sensitive};
 use self::plain::is_plain;
 use crate::encode::typed_struct;
+use crate::schema::message_type;
+
+/// The maximum number of messages in an `Any` around each other.
+const MAX_DEPTH: usize = 32;
 
 /// A shorter line of a secret, such as `},`, reveals nothing.
 const MIN_LINE: usize = 8;

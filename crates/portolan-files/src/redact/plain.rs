@@ -6,9 +6,9 @@ use portolan_core::internal::has_pkcs12;
 use portolan_core::internal::protobuf::{Value, fields};
 use prost_reflect::{Kind, MessageDescriptor};
 
-use super::any::{MAX_DEPTH, message_type};
 use super::content::is_binary_key;
-use super::is_sensitive;
+use super::{MAX_DEPTH, is_sensitive};
+use crate::schema::message_type;
 
 /// True only if the redactor would find no secret. It decides about all messages that are unusual in any way.
 pub(super) fn is_plain(type_url: &str, body: &[u8]) -> bool {

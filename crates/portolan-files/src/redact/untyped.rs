@@ -3,9 +3,9 @@
 use prost_reflect::MessageDescriptor;
 use serde_json::{Map, Value};
 
-use super::any::message_type;
 use super::content::{has_key, is_web_key};
 use super::fields::Sensitivity;
+use crate::schema::message_type;
 
 /// Adds the secrets of a value to `found`, as the JSON has them. `message` is its type, as far as the schema has one.
 pub(super) fn find_secrets(
