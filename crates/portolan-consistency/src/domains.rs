@@ -75,6 +75,7 @@ impl DomainIndex {
             if change.type_url != VIRTUAL_HOST {
                 continue;
             }
+            // VHDS names a host `configuration/host`.
             let Some((routes, _)) = change.name.rsplit_once('/') else {
                 continue;
             };
@@ -207,6 +208,7 @@ impl DomainOwners {
 
         let mut findings = Vec::new();
         for domain in domains {
+            // An owner had the domain in the served snapshot. Duplicates among owners are already served, so they only warn.
             let (owners, newcomers): (Vec<_>, Vec<_>) = self
                 .claimants(domain)
                 .partition(|claimant| had_domain(claimant, domain));

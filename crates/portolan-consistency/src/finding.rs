@@ -47,6 +47,18 @@ impl FindingKey {
 
     /// The lowest `nth` of a missing cluster that replaces a working one. Any other missing resource has 0.
     pub(crate) const FIRST_REPLACEMENT: usize = 1;
+
+    /// The key of a resource's first finding with this kind and value, at a field that refers to no resource.
+    pub(crate) fn new(type_url: TypeUrl, name: Name, kind: FindingKind, value: String) -> Self {
+        Self {
+            type_url,
+            name,
+            kind,
+            value,
+            target: None,
+            nth: 0,
+        }
+    }
 }
 
 /// A kind of [`Finding`].

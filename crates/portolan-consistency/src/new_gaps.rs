@@ -4,6 +4,8 @@
 //! A missing cluster may be in the bootstrap, and Envoy fails only the requests for it. So it denies only if it replaces a working one.
 //! For any other missing resource, Envoy delays the whole listener or cluster that needs it. For the missing cluster of an inline
 //! route, it rejects the whole listener.
+//!
+//! A *gap* is a reference to a missing resource. It is *known* if the published snapshot has it too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,14 +45,17 @@ pub(crate) fn denials(
             }
             continue;
         }
+        // `is_edited` is about the resource with the reference, and `is_deleted` about the cluster.
         let is_edited = is_changed(finding, published, next);
         let is_deleted = !is_absent(published, &CLUSTER, &name);
         if (is_edited || is_deleted)
             && validated.contains(next, finding, &name)
             && !is_known_gap(published, &CLUSTER, &name, checks)
         {
+            // Envoy would NACK the whole resource.
             denials.push(denying(finding));
         } else if is_edited {
+            // Only a replacement of a working cluster denies. The comparison of both versions below decides that.
             let is_first_of_new_aggregate = *finding.type_url() == CLUSTER
                 && is_absent(published, &CLUSTER, finding.name())
                 && first_member(next, finding.name(), checks) == Some(&name);

@@ -55,6 +55,7 @@ impl Report {
                 finding.value()
             ));
         }
+        // The program has chosen these checks itself, so only the missing declaration above is worth a hint.
         if self.origin_of_checks == Origin::Custom {
             return None;
         }

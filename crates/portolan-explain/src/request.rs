@@ -1,3 +1,5 @@
+//! The request that a user asks about, or that `plan` shows as an example. Its text is a `curl` command that sends exactly this request.
+
 use std::borrow::Cow;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -72,6 +74,7 @@ impl HttpRequest {
         if !is_host(host) {
             return Err(invalid("has no valid host name or IP address"));
         }
+        // `parse` accepts a leading `+`, which no URL has.
         let number = |port: &str| port.parse().ok().filter(|n| *n > 0 && !port.contains('+'));
         let port = port.map(|port| number(port).ok_or_else(|| invalid("has an invalid port")));
         Ok(Self {
@@ -235,6 +238,7 @@ impl HttpRequest {
 impl fmt::Display for HttpRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("curl")?;
+        // curl would remove `.` and `..` from the path, and expand brackets and braces as a pattern.
         if self.target.contains("/.") {
             f.write_str(" --path-as-is")?;
         }
@@ -246,6 +250,7 @@ impl fmt::Display for HttpRequest {
         }
         match self.method.as_str() {
             "GET" => {}
+            // With `-X HEAD`, curl would wait for a body.
             "HEAD" => f.write_str(" -I")?,
             method => write!(f, " -X {}", quote(method))?,
         }

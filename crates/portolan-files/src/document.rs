@@ -1,4 +1,7 @@
 //! Finds the resources in a document, whatever contains them.
+//!
+//! A *container*, such as a bootstrap or a discovery response, is searched field by field. A *dump* is a container that a client has
+//! written about its state. Its client can have a newer API, so unknown names in it only warn, and it can repeat a resource.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -202,6 +205,7 @@ impl<'a> Finder<'a> {
 
     /// The message in `@type`. An unknown one of Envoy is an error, because clients would lose the resource.
     fn type_of_resource(&mut self, node: &Node<'_>) -> Option<MessageDescriptor> {
+        // `type_of` only warns of a type from an unknown package. The count shows whether it has already reported an error.
         let errors = self.encoder.problems.errors.len();
         let message = self.encoder.type_of(node, "not served");
         if message.is_none()
@@ -343,10 +347,15 @@ impl<'a> Finder<'a> {
         let type_url = format!("type.googleapis.com/{}", message.full_name());
         let is_any = message.full_name() == "google.protobuf.Any";
         if is_any || PACKAGES.contains(&message.package_name()) || self.types.contains(&type_url) {
-            node.for_each_element(&mut |node| match is_any {
-                _ if node.is_null() => {}
-                true => self.object(node),
-                false => self.message(message, node),
+            node.for_each_element(&mut |node| {
+                if node.is_null() {
+                    return;
+                }
+                if is_any {
+                    self.object(node);
+                } else {
+                    self.message(message, node);
+                }
             });
         } else if !self.encoder.is_dump {
             self.unserved(field, node);
@@ -379,6 +388,7 @@ impl<'a> Finder<'a> {
             Err(error) if self.encoder.problems.errors.is_empty() => {
                 self.encoder.problems.error(node.at, error.to_string());
             }
+            // An earlier error explains the malformed bytes.
             Err(_) => {}
         }
     }
@@ -430,6 +440,7 @@ pub(crate) fn implied_type(
     node: &Node<'_>,
     default_type: Option<&MessageDescriptor>,
 ) -> Option<MessageDescriptor> {
+    // A key that the default type has too, such as `node` or `config`, does not show a container.
     let is_default =
         |key: &str| default_type.is_some_and(|default| field_named(default, key).is_some());
     let container = CONTAINERS.iter().find(|(_, keys)| {
@@ -471,6 +482,7 @@ fn resource(wrapper: &Wrapper, body: &Any) -> Result<Option<Resource>, ResourceE
         };
         return name.contains('/').then(host).transpose();
     }
+    // `inner_name` needs a resource, so the first one has a provisional name.
     let unnamed = build("unnamed", body.value.clone())?;
     match inner_name(&unnamed).filter(|name| !name.is_empty()) {
         Some(name) => build(&name, body.value.clone()).map(Some),

@@ -31,36 +31,8 @@ static SUCCESSORS: LazyLock<HashMap<String, String>> = LazyLock::new(|| {
     pool.all_messages().filter_map(names).collect()
 });
 
-/// The reason for a key that is no field of its message, and that can be a secret.
-pub(crate) fn secret_field(
-    message: &MessageDescriptor,
-    key: &str,
-    place: Option<&str>,
-    origin: Origin,
-) -> String {
-    format!(
-        "{} has no such field{}",
-        message.full_name(),
-        field_hint(message, key, place, origin)
-    )
-}
-
-/// The reason for a key that is no field of its message.
-pub(crate) fn field(
-    message: &MessageDescriptor,
-    key: &str,
-    place: Option<&str>,
-    origin: Origin,
-) -> String {
-    format!(
-        "{} has no field {key:?}{}",
-        message.full_name(),
-        field_hint(message, key, place, origin)
-    )
-}
-
 /// The end of the reason for an unknown field. It quotes only names of the schema. `place` is a nearby one that has this field.
-fn field_hint(
+pub(crate) fn field_hint(
     message: &MessageDescriptor,
     key: &str,
     place: Option<&str>,
@@ -85,6 +57,7 @@ fn field_hint(
         if is_same_name(name, &key.replace('-', "_")) {
             Some(0)
         } else {
+            // A short name is within two edits of many unrelated keys.
             edits(name, key).filter(|edits| 2 * edits < name.len())
         }
     };
@@ -143,28 +116,21 @@ impl UnknownTypes {
                 "{name:?} is a type of the API v2, which Envoy no longer reads; use {successor:?}"
             ));
         }
+        // The package ends before the first capital, because a nested message has further dots.
         let package = name.split_once(|c: char| c.is_ascii_uppercase());
         let package = package.map_or(name, |(package, _)| package);
         let package = package.rsplit_once('.').map_or("", |(package, _)| package);
         let is_v2 = name.starts_with("envoy.") && name.contains(".v2");
         let may_search = self.0.len() < MAX_SEARCHES;
-        let nearest = if may_search {
-            nearest(schema, name)
-        } else {
-            None
-        };
+        let nearest = may_search.then(|| nearest(schema, name)).flatten();
         let reason = match nearest {
             Some(nearest) => Some(format!("unknown type {name:?}; did you mean {nearest:?}?")),
             None if is_v2 => Some(format!(
                 "{name:?} is a type of the API v2, which Envoy no longer reads"
             )),
-            None => {
-                if package.is_empty() || schema.has_package(package) {
-                    Some(format!("unknown type {name:?}{}", newer_api_hint(origin)))
-                } else {
-                    None
-                }
-            }
+            // A private extension has a package of its own.
+            None if !package.is_empty() && !schema.has_package(package) => None,
+            None => Some(format!("unknown type {name:?}{}", newer_api_hint(origin))),
         };
         if may_search {
             self.0.insert(name.to_owned(), reason.clone());

@@ -3,6 +3,10 @@
 //! Say a change moves the domain `a.example` from the virtual host `x` to the host `y`, and `y` must wait. The mixture of the
 //! new `x` and the old `y` has no host for `a.example`, although both versions have one. `conflicts` tries one name for each
 //! set of match keys, finds this one, and returns `x`. With the old `x`, each name selects the same host as in the old version.
+//!
+//! The members are the virtual hosts of a route configuration, or the filter chains of a listener. A *mixture* has the old version of each
+//! waiting member and the new version of the others. A *placeholder* rejects the requests for the new names of a waiting member.
+//! In doubt, more waits: a surplus conflict delays a member, but a missed one gives requests to a member that neither version selects.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,7 +48,7 @@ struct Outcome<'a> {
 }
 
 impl Pieces<'_> {
-    /// The members of a resource that match key a domain or a match of another member, except the one that had it before. Each comes
+    /// The members of a resource that share a domain or a match with another member, except the one that had it before. Each comes
     /// with one such domain or server name in lower case, unless it is a filter chain without server names.
     #[must_use]
     pub fn usurpers(&self, resource: &Piece) -> Vec<(Piece, Option<String>)> {
@@ -66,11 +70,7 @@ impl Pieces<'_> {
                 if had_claim || usurpers.contains_key(owner) {
                     continue;
                 }
-                let name = if has_name {
-                    Some(String::from_utf8_lossy(&match_key.name).into_owned())
-                } else {
-                    None
-                };
+                let name = has_name.then(|| String::from_utf8_lossy(&match_key.name).into_owned());
                 usurpers.insert(owner.clone(), name);
             }
         }
@@ -154,6 +154,7 @@ impl Pieces<'_> {
                 }
             }
         }
+        // The caller needs only the further members, and the placeholder is no member of either version.
         conflicts.retain(|piece, _| *piece != placeholder && !waits(piece));
         Some(conflicts)
     }
@@ -240,7 +241,7 @@ impl Pieces<'_> {
         Some(found)
     }
 
-    /// The match keys of the mixture, and the new match keys that only waiting members make.
+    /// The match keys of the mixture, and the new match keys that only waiting members have and that a placeholder can close.
     ///
     /// `None` if a placeholder would [collide with a kept chain](collides_with_kept).
     fn mixed_claims(

@@ -1,4 +1,7 @@
 //! The action of a route: a redirect, a direct response, or rewrites and clusters.
+//!
+//! A rewritten path, authority or location is `None` if the evaluator cannot compute it. That leaves the outcome certain, unlike a
+//! [doubt](Way::doubt).
 
 use portolan_core::well_known::{ROUTE, VIRTUAL_HOST};
 use portolan_types::envoy::config::route::v3::redirect_action::{
@@ -40,14 +43,12 @@ impl Way<'_> {
             inputs.add_name(Part::Route, &route.name);
             inputs.readers.extend(readers_in_routes(routed));
         }
-        if [
+        let specifiers = [
             &route.route_specifiers,
             &host.route_specifiers,
             &table.route_specifiers,
-        ]
-        .iter()
-        .any(|field| !field.is_empty())
-        {
+        ];
+        if specifiers.iter().any(|field| !field.is_empty()) {
             self.doubt("the evaluator does not model route_specifiers");
         }
         let levels = [
@@ -85,6 +86,7 @@ impl Way<'_> {
                 self.out.is_denied = response.status >= 400;
             }
             Some(Action::Redirect(redirect)) => {
+                // The statuses are in the order of `RedirectResponseCode`.
                 let code = usize::try_from(redirect.response_code).ok();
                 self.out.outcome = RequestOutcome::Redirect;
                 self.out.status = code.and_then(|at| [301, 302, 303, 307, 308].get(at).copied());
@@ -97,6 +99,7 @@ impl Way<'_> {
     fn forward(&mut self, routed: &Routed<'_>, action: &RouteAction) {
         let route = &routed.host.routes()[routed.at];
         let code = usize::try_from(action.cluster_not_found_response_code).ok();
+        // The status for a missing cluster, by the number of `ClusterNotFoundResponseCode`.
         let mut if_missing = code.and_then(|at| [503, 404, 500].get(at).copied());
         if self.detail == Detail::Settings {
             self.add_readers_of_possible_clusters(action);
@@ -108,12 +111,7 @@ impl Way<'_> {
             {
                 // A runtime value can replace each weight.
                 let is_fixed = all.runtime_key_prefix.is_empty();
-                if !is_fixed
-                    && all
-                        .clusters
-                        .iter()
-                        .any(|cluster| cluster.weight.unwrap_or_default() == 0)
-                {
+                if !is_fixed && weighted(route).count() < all.clusters.len() {
                     self.doubt("a runtime value can give a weight to a cluster that has none");
                 }
                 weighted(route)
@@ -237,6 +235,7 @@ impl Way<'_> {
             _ => request.scheme,
         };
         let (name, port) = split_port(&request.authority);
+        // Envoy drops the default port of the old scheme, so that a redirect to HTTPS does not keep port 80.
         let old_default = if request.scheme == "https" {
             "443"
         } else {
@@ -286,21 +285,11 @@ impl Way<'_> {
 
 /// Empty for a missing header, and `None` if Envoy can change it.
 fn first_value(routed: &Routed<'_>, name: &str) -> Option<String> {
-    let internal = &routed.table.config.internal_only_headers;
-    if internal
-        .iter()
-        .any(|header| header.eq_ignore_ascii_case(name))
-    {
+    if routed.table.is_internal_header(name) {
         return None;
     }
-    Some(
-        routed
-            .request
-            .header(&name.to_ascii_lowercase())?
-            .into_iter()
-            .next()
-            .unwrap_or_default(),
-    )
+    let values = routed.request.header(&name.to_ascii_lowercase())?;
+    Some(values.into_iter().next().unwrap_or_default())
 }
 
 /// Envoy replaces the literal of the matcher, or the whole path for a regex.

@@ -27,6 +27,7 @@ pub(super) enum Passage {
 }
 
 impl Way<'_> {
+    /// `alternatives` must not be empty. A request without a route has the default one.
     pub(super) fn run_filters(
         &mut self,
         manager: &ManagerModel,
@@ -38,6 +39,7 @@ impl Way<'_> {
         for filter in &manager.filters {
             self.budget.spend(100 * alternatives.len());
             let mut used = self.use_of(filter, request, alternatives);
+            // The later filters stay in the list, because `plan` compares all filters whatever their role is.
             if passage == Passage::Answered {
                 used.role = Role::Idle;
             }
@@ -103,6 +105,7 @@ impl Way<'_> {
                 unguarded.push(cluster);
             }
         }
+        // With equal overrides the digest omits the clusters, so that a change of the clusters alone is no edit of the filter.
         if overrides.iter().any(|(_, own)| *own != combined.overrides) {
             combined.overrides = digest(&overrides);
         }

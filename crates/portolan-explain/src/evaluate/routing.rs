@@ -49,6 +49,7 @@ impl<'a> Way<'a> {
                 (self.out.status, self.out.location) = (Some(307), Some(location));
             }
         }
+        // `local_reply_config` can change the status of a local reply, and Envoy answers gRPC with 200 and a `grpc-status`.
         if manager.maps_replies || is_grpc(self.request) {
             (self.out.status, self.out.location) = (None, None);
         }
@@ -137,17 +138,11 @@ impl<'a> Way<'a> {
         };
         let index = host.index();
         let budget = self.budget;
-        let is_internal = |name: &str| {
-            table
-                .config
-                .internal_only_headers
-                .iter()
-                .any(|header| header.eq_ignore_ascii_case(name))
-        };
+
         let holds = |clause: &Clause| match &clause.subject {
             // Envoy removes the header if the client is external.
             Subject::Header(name)
-                if is_internal(name) && self.request.values(name).next().is_some() =>
+                if table.is_internal_header(name) && self.request.values(name).next().is_some() =>
             {
                 None
             }
@@ -157,6 +152,7 @@ impl<'a> Way<'a> {
             .candidates(&[path.as_bytes(), request.path.as_bytes()])
             .into_iter();
         let mut fits = candidates.map(|at| (at, index.rules[at].fit(holds)));
+        // A route that may match ends the search too. Its doubt follows below.
         let found = fits.find(|(_, fit)| !matches!(fit, Fit::Fails(_) | Fit::Never(_)));
         let earlier = found.map_or(index.rules.len(), |(at, _)| at);
         let shown = if self.detail == Detail::Reasons {

@@ -1,4 +1,8 @@
 //! The way of a connection, up to its last network filter.
+//!
+//! A *way* is the evaluation of one request, which `routing.rs`, `filters.rs` and `action.rs` continue. Each path calls `end`, forwards
+//! the request, or records a *doubt*: something that the evaluator cannot decide. A doubt makes the outcome `Unknown`, and the result of
+//! the remaining steps becomes `Explanation::otherwise`. A surplus doubt only costs precision, but a missing one states a wrong outcome.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -120,13 +124,11 @@ impl<'a> Way<'a> {
         text: impl Display,
         source: Option<&FieldPlace>,
     ) {
-        let text = text.to_string();
-        let source = source.cloned();
         self.out.steps.push(WayStep {
             label,
             code: None,
-            text,
-            source,
+            text: text.to_string(),
+            source: source.cloned(),
         });
     }
 
@@ -166,6 +168,7 @@ impl<'a> Way<'a> {
         (self.out.outcome, self.out.reason) = (outcome, Some(reason.to_string()));
     }
 
+    /// A filter that is declared harmless no longer counts as a reader of names. The explanation lists each declaration that this relies on.
     fn hide_names_from_harmless_filters(&mut self) {
         let out = &mut self.out;
         let mut relied_on = Vec::new();

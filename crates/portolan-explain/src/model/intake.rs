@@ -139,12 +139,12 @@ impl IntakeRules {
         if self.merges_slashes {
             path = path::merge_slashes(&path);
         }
-        match is_redirected {
-            true if is_grpc(request) => {
-                return Err(EarlyEnd::Rejected("the path has an escaped slash"));
-            }
-            true => return Err(EarlyEnd::Redirected(path + query)),
-            false => {}
+        // The redirect comes after the normalization, because its location has the normalized path.
+        if is_redirected && is_grpc(request) {
+            return Err(EarlyEnd::Rejected("the path has an escaped slash"));
+        }
+        if is_redirected {
+            return Err(EarlyEnd::Redirected(path + query));
         }
         let forwarded = request
             .values("x-forwarded-proto")
@@ -194,7 +194,7 @@ impl IntakeRules {
                 "the evaluator does not model this use of the header {name}"
             ));
         }
-        // The limits also count the pseudo-headers.
+        // The limits also count the four pseudo-headers. The size has a margin, because an estimate that is too high only causes a doubt.
         let headers = request
             .headers
             .iter()
@@ -231,7 +231,7 @@ impl Prepared<'_> {
         }
     }
 
-    /// `matched_path` lacks the parameters that the route configuration ignores.
+    /// `None` if the request does not decide the clause. `matched_path` lacks the parameters that the route configuration ignores.
     pub(crate) fn holds(
         &self,
         clause: &Clause,

@@ -99,8 +99,9 @@ impl ListenerModel {
             .map(|additional| &additional.address);
         let addresses = [&listener.address].into_iter().chain(further).flatten();
         let addresses = addresses.filter(|_| listener.api_listener.is_none());
-        let compat_addresses = addresses.clone().filter_map(compat_address).collect();
-        let addresses = addresses.filter_map(tcp_address).collect();
+        let sockets = addresses.filter_map(socket_of);
+        let compat_addresses = sockets.clone().filter_map(compat_address).collect();
+        let addresses = sockets.filter_map(tcp_socket).collect();
         let has_default = listener.default_filter_chain.is_some();
         let chains = take(&mut listener.filter_chains).into_iter().enumerate();
         let chains = chains.map(|(at, chain)| (format!("filter_chains[{at}]"), chain));
@@ -133,6 +134,7 @@ impl ListenerModel {
             tls_inspectors: Vec::new(),
             http_inspectors: Vec::new(),
         };
+        // The inspectors stay in `listener`, so that `other_fields` has their settings. The other filters are compared one by one.
         for filter in take(&mut listener.listener_filters) {
             if model.add_inspector(&filter) {
                 listener.listener_filters.push(filter);
@@ -251,6 +253,7 @@ impl ListenerModel {
             "" => Some(0),
             own => (own == transport).then_some(1),
         });
+        // Only an inspector finds a protocol. `None`: a TLS client offers protocols that the request does not name.
         let protocol = match &request.assumed_protocol {
             _ if !is_inspected && !is_detected_as_http => Some(""),
             Some(assumed) => Some(assumed.as_str()),
@@ -301,6 +304,7 @@ impl Narrowing<'_> {
             .retain(|(_, matcher)| best.is_some() && rank(matcher) == best);
     }
 
+    /// For a criterion that the request does not decide: drops the chains that have it, and records a doubt if there was one.
     fn undecided(&mut self, criterion: &'static str, has_it: impl Fn(&FilterChainMatch) -> bool) {
         let before = self.left.len();
         self.left.retain(|(_, matcher)| !has_it(matcher));
@@ -347,17 +351,14 @@ fn protocol_rank(protocols: &[String], protocol: &str) -> Option<usize> {
     }
 }
 
-fn tcp_address(address: &Address) -> Option<(IpAddr, u16)> {
-    let Some(address::Address::SocketAddress(socket)) = &address.address else {
-        return None;
-    };
-    tcp_socket(socket)
+fn socket_of(address: &Address) -> Option<&SocketAddress> {
+    match &address.address {
+        Some(address::Address::SocketAddress(socket)) => Some(socket),
+        _ => None,
+    }
 }
 
-fn compat_address(address: &Address) -> Option<(IpAddr, u16)> {
-    let Some(address::Address::SocketAddress(socket)) = &address.address else {
-        return None;
-    };
+fn compat_address(socket: &SocketAddress) -> Option<(IpAddr, u16)> {
     match tcp_socket(socket).filter(|_| socket.ipv4_compat)? {
         (IpAddr::V6(own), port) if own.is_unspecified() => {
             Some((Ipv4Addr::UNSPECIFIED.into(), port))

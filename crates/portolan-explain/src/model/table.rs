@@ -74,6 +74,12 @@ pub(crate) struct RuleIndex {
 }
 
 impl RouteTable {
+    /// Whether Envoy removes this header from the requests of external clients.
+    pub(crate) fn is_internal_header(&self, name: &str) -> bool {
+        let mut internal = self.config.internal_only_headers.iter();
+        internal.any(|header| header.eq_ignore_ascii_case(name))
+    }
+
     /// With VHDS, the virtual hosts of the snapshot are added.
     pub(crate) fn new(
         mut config: RouteConfiguration,

@@ -70,7 +70,10 @@ pub enum RequestChangeKind {
 }
 
 impl RequestChange {
-    /// `None` if both are alike. Two unknown outcomes differ only if `is_suspect`.
+    /// `None` if both are alike. `is_suspect` means that the search knows of an edit on this request's way. Two unknown outcomes with
+    /// the same reason differ only then, because any request through an unmodelled part has them.
+    ///
+    /// The kinds are ordered from the worst, so `a < b` means that `a` is worse.
     pub(super) fn between(
         request: HttpRequest,
         before: Explanation,
@@ -203,9 +206,7 @@ impl RequestChange {
     }
 
     pub(super) fn lacks_outcome(&self) -> bool {
-        [&self.before, &self.after]
-            .iter()
-            .any(|side| side.assumed().outcome == Unknown)
+        self.before.assumed().outcome == Unknown || self.after.assumed().outcome == Unknown
     }
 
     /// The search takes the values of a request from matchers, and these can have a key.
@@ -299,10 +300,12 @@ fn is_absent(explanation: &Explanation) -> bool {
     matches!(explanation.outcome, NoListener | NoRoute)
 }
 
+/// Whether the request gets a response other than an error from Envoy.
 fn is_served(explanation: &Explanation) -> bool {
     !is_absent(explanation) && explanation.outcome != Rejected && !explanation.is_denied
 }
 
+/// The difference between two known outcomes, with its summary.
 fn difference(
     old: &Explanation,
     new: &Explanation,
@@ -343,6 +346,7 @@ fn difference_of_errors(
     ))
 }
 
+/// The first difference wins, so the order of the branches decides the kind. `is_same_end`: the outcome, status and location are equal.
 fn difference_of_served(
     old: &Explanation,
     new: &Explanation,
@@ -355,6 +359,7 @@ fn difference_of_served(
     let lost = filters.lost().join(", ");
     let added = filters.added().join(", ");
     let uncertain = filters.with_other_condition().join(", ");
+    // A lost filter does not count if Envoy now gives another response itself, because no backend gets the request.
     let needs_guards = is_same_end || new.outcome == Forward;
     let ways = || {
         if is_same_end && old.clusters == new.clusters {
@@ -393,10 +398,9 @@ fn difference_of_served(
     } else if old.clusters != new.clusters {
         both(Kind::Backend)
     } else if target(old) != target(new) {
-        let is_known = [old, new]
-            .iter()
-            .all(|side| side.path.is_some() && side.authority.is_some());
-        let kind = if is_known {
+        // A rewrite that the evaluator cannot compute shows only that a setting differs.
+        let is_known = |side: &Explanation| side.path.is_some() && side.authority.is_some();
+        let kind = if is_known(old) && is_known(new) {
             Kind::Rewrite
         } else {
             Kind::Settings

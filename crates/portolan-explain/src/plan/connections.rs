@@ -1,4 +1,7 @@
 //! The connections that can meet different filter chains.
+//!
+//! Each pair in this file has the old side first. A connection is a destination, an address, a server name and an application protocol.
+//! `reached` collects the chains that some connection meets, so that a changed chain that none meets becomes a gap.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -131,12 +134,8 @@ impl<'a> ImpactSearch<'a> {
 
     fn compare_chains(&mut self, request: &HttpRequest, chains: [Option<ReachedChain<'a>>; 2]) {
         for chain in chains.into_iter().flatten() {
-            for name in chain
-                .listener
-                .discovered
-                .iter()
-                .chain(&chain.content.discovered)
-            {
+            let of_listener = chain.listener.discovered.iter();
+            for name in of_listener.chain(&chain.content.discovered) {
                 self.note_use(EXTENSION_CONFIG, name);
             }
         }
@@ -144,6 +143,7 @@ impl<'a> ImpactSearch<'a> {
         let differing_before = self.differing_probes;
         self.compare_ends(request, chains);
         let has_same_ways = self.differing_probes == differing_before;
+        // If a probe has found a change, that one already shows the move to another listener.
         if !other_settings.is_empty() && has_same_ways {
             let both = self.follow(request);
             self.report(RequestChange::of_other_listener(
@@ -198,6 +198,7 @@ impl<'a> ImpactSearch<'a> {
             _ => None,
         };
         let managers = usable.map(|chain| manager(chain?.content));
+        // Neither side has routes for this connection, so one request shows all that differs.
         if managers.iter().all(Option::is_none) {
             let [old, new] = chains.map(|found| found.map(|own| &own.chain.config));
             self.probe([request.clone()], old != new);
@@ -301,11 +302,7 @@ fn destinations(sides: [&Evaluator; 2]) -> BTreeMap<Destination, Vec<&ListenerMo
             for &port in matched_ports.iter().chain(&[OTHER_PORT]) {
                 // A listener with `use_original_dst` takes the ports that no other listener has.
                 let is_implied = listener.hands_over || port == listening_port;
-                let redirected_to = if is_implied {
-                    None
-                } else {
-                    Some(listening_port)
-                };
+                let redirected_to = (!is_implied).then_some(listening_port);
                 own.insert(Destination {
                     port,
                     redirected_to,

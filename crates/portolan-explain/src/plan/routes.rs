@@ -1,4 +1,10 @@
 //! The requests that can meet different routes in two virtual hosts.
+//!
+//! Routes with the same `match` and order on both sides are *aligned*, and the others are *lone*. Only a changed aligned pair, or a lone
+//! route with a route that it overlaps, can treat a request differently. For each such pair, the solver looks for a request.
+//!
+//! A surplus pair only costs steps. A pair may be dropped silently only with a proof that no request meets it. Otherwise it needs
+//! `leave_out`, which reports a gap.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
@@ -32,6 +38,7 @@ const REPEATED_HEADER: &str = "which only a request with a repeated header can m
 pub(super) struct HostPair<'a> {
     pub(super) request: HttpRequest,
     pub(super) hosts: [Option<&'a HostRoutes>; 2],
+    /// Whether all that precedes the hosts is equal: the filters, the route configuration, and the way in which the hosts reach a proxy.
     pub(super) is_same_above: bool,
     /// Whether the normalization of requests differs.
     pub(super) reads_differently: bool,
@@ -209,6 +216,8 @@ impl ImpactSearch<'_> {
             };
             matches!(solver.solve(&wanted, &earlier), Solution::Impossible(_))
         };
+        // The first search avoids the earlier routes that only may match, so that its request certainly meets this pair. The failure of a
+        // search for a witness proves nothing, so `is_impossible` decides, here with repeated headers allowed.
         let mut solution = solve(&wanted, true);
         if matches!(solution, Solution::Impossible(_)) && is_impossible(true) {
             return;
@@ -218,6 +227,7 @@ impl ImpactSearch<'_> {
         }
         let mut samples = match solution {
             Solution::Found(sample) => vec![sample],
+            // The proof runs without repeated headers now. If it succeeds, only these can reach the pair.
             Solution::Impossible(_) if !is_impossible(false) => {
                 return self.leave_out(pair, "which only an unusual request can meet");
             }
@@ -280,6 +290,7 @@ impl ImpactSearch<'_> {
         if !requests.iter().any(shows_effect) {
             requests.extend(variants(&first, routes));
         }
+        // These requests are meant for a changed pair, and so are suspect. Another spelling can meet any route.
         let worst = self.probe(requests, true);
         if worst.is_some_and(|kind| kind <= RequestChangeKind::Opened) {
             self.report_exposed_paths(&of_filter_rules);

@@ -1,6 +1,9 @@
 //! Encodes the JSON of a `TypedStruct` as a message, by the rules of Envoy's parser.
 //!
 //! The bytes equal those of the same message in a file: fields are ordered by number, map entries by key, and defaults are left out.
+//!
+//! A mistake does not end the conversion. It becomes a problem, and its part of the JSON stays in [`UNREAD_FIELD`]. `portolan-files` has
+//! another encoder with the same rules, and a test compares the two.
 
 use portolan_types::Any;
 use portolan_types::prost_types::field_descriptor_proto::Type;
@@ -62,9 +65,8 @@ impl JsonEncoder {
         let mut encoded: Vec<(&Field, Vec<u8>)> = Vec::new();
         let mut unread = Struct::default();
         let outer_decides_access = self.decides_access;
-        let is_of_access = ACCESS_PACKAGES
-            .iter()
-            .any(|package| message.name.starts_with(package));
+        let is_of_message = |package: &&str| message.name.starts_with(package);
+        let decides_access = outer_decides_access || ACCESS_PACKAGES.iter().any(is_of_message);
         for (key, value) in json.fields.iter().filter(|(key, _)| *key != "@type") {
             let Some(field) = message.field_named(key) else {
                 // In YAML, a comma in a secret starts a key without a value.
@@ -75,7 +77,7 @@ impl JsonEncoder {
                 } else {
                     shown_name(key)
                 };
-                let decides_access = outer_decides_access || is_of_access;
+                // Shadow rules only log, so a typo in their name admits nobody.
                 let meant = message.field_similar_to(key);
                 let is_misspelt_rule =
                     meant.is_some_and(|field| !field.name.starts_with("shadow_"));
@@ -88,11 +90,12 @@ impl JsonEncoder {
                 unread.fields.insert(key.clone(), value.clone());
                 continue;
             };
+            // Null leaves a field unset, except in a single `google.protobuf.Value`, where it is a value.
             if is_null(value) && (field.is_repeated || !has_well_known(field, "Value")) {
                 continue;
             }
-            self.decides_access =
-                (outer_decides_access || is_of_access) && !field.name.starts_with("shadow_");
+            self.decides_access = decides_access && !field.name.starts_with("shadow_");
+            // A field can occur under its name and its JSON name. Envoy rejects that in a oneof, and otherwise takes either value.
             let is_set = encoded
                 .iter()
                 .any(|(other, _)| other.number == field.number);
@@ -250,10 +253,11 @@ impl JsonEncoder {
             ("Any", Some(Kind::StructValue(json))) => self.any(json, path),
             // Envoy also reads durations and wrappers that are written as messages.
             (_, Some(Kind::StructValue(json))) => Ok(self.object(message, json, path)),
-            ("Duration", Some(Kind::StringValue(text))) => match text.parse::<Duration>() {
-                Ok(duration) => Ok(duration.encode_to_vec()),
-                Err(_) => Err(invalid("must be a duration in seconds, such as 0.5s")),
-            },
+            ("Duration", Some(Kind::StringValue(text)))
+                if let Ok(duration) = text.parse::<Duration>() =>
+            {
+                Ok(duration.encode_to_vec())
+            }
             ("Duration", _) => Err(invalid("must be a duration in seconds, such as 0.5s")),
             // The parser asserts that its input is ASCII.
             ("Timestamp", Some(Kind::StringValue(text))) if text.is_ascii() => {

@@ -61,16 +61,19 @@ static QUIC_PROTOCOL_OPTIONS: Message = Message::new(
     )],
 );
 
+/// Network, listener and HTTP filters have `config_discovery` under the same number.
+const FILTER_DISCOVERY: Discovers = Discovers::extension(
+    &[At("config_discovery", 5), At("config_source", 1)],
+    &[At("config_discovery", 5), At("default_config", 2)],
+);
+
 static FILTER: Message = Message {
     name: "envoy.config.listener.v3.Filter",
     fields: &[
         any("typed_config", 4),
         one("config_discovery", 5, &EXTENSION_SOURCE),
     ],
-    discovers: Some(Discovers::extension(
-        &[At("config_discovery", 5), At("config_source", 1)],
-        &[At("config_discovery", 5), At("default_config", 2)],
-    )),
+    discovers: Some(FILTER_DISCOVERY),
 };
 
 static LISTENER_FILTER: Message = Message {
@@ -79,10 +82,7 @@ static LISTENER_FILTER: Message = Message {
         any("typed_config", 3),
         one("config_discovery", 5, &EXTENSION_SOURCE),
     ],
-    discovers: Some(Discovers::extension(
-        &[At("config_discovery", 5), At("config_source", 1)],
-        &[At("config_discovery", 5), At("default_config", 2)],
-    )),
+    discovers: Some(FILTER_DISCOVERY),
 };
 
 pub(super) static HTTP_FILTER: Message = Message {
@@ -91,10 +91,7 @@ pub(super) static HTTP_FILTER: Message = Message {
         any("typed_config", 4),
         one("config_discovery", 5, &EXTENSION_SOURCE),
     ],
-    discovers: Some(Discovers::extension(
-        &[At("config_discovery", 5), At("config_source", 1)],
-        &[At("config_discovery", 5), At("default_config", 2)],
-    )),
+    discovers: Some(FILTER_DISCOVERY),
 };
 
 static HTTP_CONNECTION_MANAGER: Message = Message::new(

@@ -73,6 +73,7 @@ impl DiscoveredFilters {
             store,
         };
         if !self.is_active {
+            // No earlier snapshot was read, so the unchanged resources are missing from the index too.
             self.is_active = true;
             for set in TYPES_WITH_FILTERS.iter().filter_map(|url| next.set(url)) {
                 for resource in set.iter() {
@@ -94,6 +95,7 @@ impl DiscoveredFilters {
         if changed_configs.is_empty() {
             return;
         }
+        // A changed configuration also decides about the filters of unchanged resources.
         for (user, filters) in &self.by_resource {
             for (nth, filter) in filters.iter().enumerate() {
                 if changed_configs.contains(&filter.name) {

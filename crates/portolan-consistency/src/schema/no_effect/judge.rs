@@ -1,4 +1,9 @@
 //! The rules that compare a setting with its partners. Each is silent if a partner is unknown.
+//!
+//! A *partner* is a part of another resource that decides whether the setting works; the parent module has an example. A false finding
+//! teaches users to turn the rules off, so each doubt, such as an *open* list that can have further entries, yields `None`.
+//!
+//! A rule must record each partner that it reads in `partners`. Otherwise its verdict outlives a change of that partner.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,6 +63,7 @@ impl<'a> Judge<'a> {
         let mut faults = Vec::new();
         for part in parts {
             for setting in &part.summary.settings {
+                // A setting inside a connection manager is read only by that one. Any other is shared by all listeners of its routes.
                 let own = setting
                     .manager
                     .map(|at| &part.summary.managers[at].pipeline);
@@ -136,6 +142,7 @@ impl<'a> Judge<'a> {
         if !settings.any(|setting| matches!(setting.condition, Condition::AddressRange(_))) {
             return Vec::new();
         }
+        // A discovered filter applies its ranges in each manager that requests it. Routes need an RBAC filter to read their overrides.
         let is_filter = *self.resource.type_url() == EXTENSION_CONFIG;
         let sources = if is_filter {
             let names = self.resource.aliases().iter().chain([self.resource.name()]);
@@ -210,6 +217,7 @@ impl<'a> Judge<'a> {
             }
             Condition::OmittedFilter(omission) => self.omitted_filter(omission, around),
             Condition::MatchedHeader { name, set_by } => {
+                // The route matches a header that a filter sets, and no later filter selects the route again.
                 let mut known = filters.known.iter().filter(|_| !filters.is_open);
                 let filter = known.find(|filter| {
                     let sets_header =
@@ -313,6 +321,7 @@ impl<'a> Judge<'a> {
         if entry.is_disabled || filters.is_open || filters.known.iter().any(may_read) {
             return None;
         }
+        // An upstream filter of a cluster can read the override too.
         for name in &self.targets(entry).clusters {
             let upstream = self.cluster(name).map(clusters::upstream_filters);
             if upstream.is_some_and(|upstream| upstream.known.iter().any(may_read)) {
@@ -439,6 +448,7 @@ fn access_filter_left_off(
         .inherited
         .or_else(|| switches.get(&entry.key).copied());
     filters.access_filters(&entry.key).find_map(|filter| {
+        // Envoy decides on the request's first route whether it creates the filter, and that route can have the inherited setting.
         let is_omitted = match inherited {
             Some(Switch::Skipped) if only_turns_on => return Some(still_skipped()),
             Some(switch) => switch == Switch::Omitted,

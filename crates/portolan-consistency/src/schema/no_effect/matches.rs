@@ -224,6 +224,7 @@ fn flaw_of_literal(text: &str) -> Option<PathFlaw> {
     }
 }
 
+/// Finds the cause by elimination: it allows more characters until some path fits. `None` also for an expression that does not parse.
 fn flaw_of_regex(pattern: &str) -> Option<PathFlaw> {
     let expr = re2::parse(pattern, Charset::Latin1).ok()?;
     let fits_without = |absent: &[char]| re2::can_start_with(&expr, '/', absent);
@@ -255,6 +256,7 @@ fn unmet_header(config: Body<'_>) -> Option<Unmet> {
             remedy: "set an end above the start; the range excludes its end",
         });
     }
+    // A pseudo-header such as `:method` is no token, but requests have it.
     if test.needs_presence() && !test.name.starts_with(':') && !is_token(test.name) {
         return Some(Unmet {
             field: header_test::NAME.0.to_owned(),

@@ -239,12 +239,8 @@ fn report(
         };
         findings.push(Finding {
             key: FindingKey {
-                type_url: type_url.clone(),
-                name: name.clone(),
-                kind,
-                value: fault.value,
-                target: None,
                 nth: findings.len(),
+                ..FindingKey::new(type_url.clone(), name.clone(), kind, fault.value)
             },
             severity,
             path,
@@ -255,7 +251,7 @@ fn report(
             policy: checks.policy_of(kind, severity),
         });
     }
-    store.remove_of(&type_url, Some(&name), kind);
+    store.remove_of(&type_url, &name, kind);
     let mut advisories = Vec::new();
     for finding in findings {
         if checks.has_policy(kind) || finding.severity == Severity::Error {

@@ -1,4 +1,6 @@
 //! Walks through an encoded resource, and writes its summary. Malformed bytes end a message, because the validator reports them.
+//!
+//! `location.before` is `None` for the resource itself, which tells a route configuration from RDS from an inline one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -102,6 +104,7 @@ impl<'a> Reader<'a> {
         if location.depth > MAX_DEPTH || is_skipped(plan.name, body) {
             return;
         }
+        // The `note_` functions set this state for the nested messages, so the siblings of this message need it restored.
         let outer_manager = self.manager;
         let outer_host = self.host;
         let outer_effect = self.effect;
@@ -245,13 +248,10 @@ impl<'a> Reader<'a> {
             return;
         };
         self.is_in_range = true;
-        let condition = if self.has_proxy_protocol && location.is_inside(network_rbac::TYPE) {
-            range.fault(RemoteAddress::Forwarded).map(Condition::Never)
-        } else {
-            Some(Condition::AddressRange(range))
-        };
-        if let Some(condition) = condition {
-            self.add_at(location.path(), condition);
+        if !self.has_proxy_protocol || !location.is_inside(network_rbac::TYPE) {
+            self.add_at(location.path(), Condition::AddressRange(range));
+        } else if let Some(fault) = range.fault(RemoteAddress::Forwarded) {
+            self.add_at(location.path(), Condition::Never(fault));
         }
     }
 
@@ -315,23 +315,11 @@ impl<'a> Reader<'a> {
                     self.host = cut_chars(body.text(host::NAME), MAX_NAME);
                 }
                 self.overrides(message, body, host::OVERRIDES, location);
-                self.add_if_set(body, host::CORS, location, Condition::CorsFilter);
-                self.add_if_set(
-                    body,
-                    host::RATE_LIMITS,
-                    location,
-                    Condition::RateLimitFilter,
-                );
+                self.note_filter_fields(body, host::CORS, host::RATE_LIMITS, location);
             }
             action::TYPE => {
                 let body = body.indexed();
-                self.add_if_set(body, action::CORS, location, Condition::CorsFilter);
-                self.add_if_set(
-                    body,
-                    action::RATE_LIMITS,
-                    location,
-                    Condition::RateLimitFilter,
-                );
+                self.note_filter_fields(body, action::CORS, action::RATE_LIMITS, location);
                 self.hash_policy(body, location);
             }
             envoy_grpc::TYPE => {
@@ -455,6 +443,7 @@ impl<'a> Reader<'a> {
         if !body.has(map) {
             return;
         }
+        // A large route configuration is read in segments, so this body may lack its hosts. The judge then reads their targets.
         let may_be_segment = message == routes::TYPE && location.before.is_none();
         let targets = if may_be_segment {
             None
@@ -476,10 +465,12 @@ impl<'a> Reader<'a> {
             let package = config.and_then(|(name, _)| package_of(name));
             let turns_on = config.is_none() && options.has(wrapper::CONFIG) && !is_disabled;
             let only_disables = is_disabled || config.is_some_and(only_disables);
-            let switch = match (is_disabled, only_disables) {
-                (true, _) => Switch::Omitted,
-                (false, true) => Switch::Skipped,
-                (false, false) => Switch::On,
+            let switch = if is_disabled {
+                Switch::Omitted
+            } else if only_disables {
+                Switch::Skipped
+            } else {
+                Switch::On
             };
             let mut outer = self.switches.iter().rev();
             let inherited = outer.find(|(own, _)| *own == key).map(|(_, outer)| *outer);
@@ -523,15 +514,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn add_if_set(
+    /// Only a filter reads these two fields of a virtual host or a route.
+    fn note_filter_fields(
         &mut self,
         body: Body<'_>,
-        field: NamedField,
+        cors: NamedField,
+        rate_limits: NamedField,
         location: &Location<'_>,
-        condition: Condition,
     ) {
-        if body.has(field) {
-            self.add(location, field.0, condition);
+        if body.has(cors) {
+            self.add(location, cors.0, Condition::CorsFilter);
+        }
+        if body.has(rate_limits) {
+            self.add(location, rate_limits.0, Condition::RateLimitFilter);
         }
     }
 

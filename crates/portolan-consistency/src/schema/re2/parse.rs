@@ -1,4 +1,6 @@
 //! The syntax of RE2: <https://github.com/google/re2/wiki/Syntax>.
+//!
+//! The parser must reject only what RE2 rejects, because `Invalid` denies a snapshot. Beyond its own limits it gives no verdict.
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
@@ -48,6 +50,7 @@ pub(in crate::schema) fn parse(pattern: &str, charset: Charset) -> Result<Expr, 
 
 #[derive(Clone, Copy, Default)]
 struct Flags {
+    /// The flag `i`: letters match in both cases.
     folds: bool,
     is_multi_line: bool,
     dot_matches_newline: bool,
@@ -78,8 +81,9 @@ impl<'a> Parser<'a> {
 
     fn sequence(&mut self, depth: usize) -> Result<Expr, Unparsed> {
         let mut parts = Vec::new();
-        // The number of repetitions of the last part, and whether one of them was the previous token.
-        let (mut repeats, mut follows_repeat) = (0, false);
+        // The number of repetitions of the last part. Several need a token between them that adds no part, as in `a*(?i)+`.
+        let mut repeats = 0;
+        let mut follows_repeat = false;
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
             let start = self.rest;
             let Some(bounds) = self.bounds() else {
@@ -89,27 +93,30 @@ impl<'a> Parser<'a> {
                 follows_repeat = false;
                 continue;
             };
-            let says = match parts.pop() {
-                None => "repeats nothing",
-                Some(_) if follows_repeat => "repeats a repetition, which RE2 does not support",
-                Some(_) if bounds.max.is_some_and(|max| max < bounds.min) => {
-                    "has a repetition whose maximum is below its minimum"
-                }
-                Some(_) if repeats > 1 => return Err(Unparsed::TooComplex),
-                Some(last) => {
-                    let repeated = Expr::Repeat(Box::new(last), bounds);
-                    let is_counted = bounds.max.unwrap_or(bounds.min) > 1;
-                    if !is_counted || repeated.copies() <= MAX_COPIES {
-                        if let Expr::Repeat(last, _) = repeated {
-                            parts.push(last.repeat(bounds));
-                        }
-                        (repeats, follows_repeat) = (repeats + 1, true);
-                        continue;
-                    }
-                    "repeats something more than 1000 times"
-                }
+            let invalid = |says| Err(self.invalid(start, says));
+            let Some(last) = parts.pop() else {
+                return invalid("repeats nothing");
             };
-            return Err(self.invalid(start, says));
+            if follows_repeat {
+                return invalid("repeats a repetition, which RE2 does not support");
+            }
+            if bounds.max.is_some_and(|max| max < bounds.min) {
+                return invalid("has a repetition whose maximum is below its minimum");
+            }
+            if repeats > 1 {
+                return Err(Unparsed::TooComplex);
+            }
+            // The limit applies to the repetition as it is written, before `Expr::repeat` rewrites it.
+            let written = Expr::Repeat(Box::new(last), bounds);
+            let is_counted = bounds.max.unwrap_or(bounds.min) > 1;
+            if is_counted && written.copies() > MAX_COPIES {
+                return invalid("repeats something more than 1000 times");
+            }
+            if let Expr::Repeat(last, _) = written {
+                parts.push(last.repeat(bounds));
+            }
+            repeats += 1;
+            follows_repeat = true;
         }
         Ok(Expr::concat(parts))
     }
@@ -259,6 +266,7 @@ impl<'a> Parser<'a> {
 
     /// Applies flags such as `i-s`. Returns the `:` or `)` behind them.
     fn flags_up_to(&mut self, start: &'a str) -> Result<char, Unparsed> {
+        // A `-` clears the flags behind it. It can occur once, and needs at least one flag.
         let (mut is_set, mut needs_flag) = (true, false);
         loop {
             let flag = match self.next() {
@@ -323,6 +331,7 @@ impl<'a> Parser<'a> {
             return Ok(None);
         };
         let Some((name, rest)) = inner.split_once(":]") else {
+            // The failed search has read the rest of the pattern, and each further `[:` would repeat it.
             return self.charge(inner.len()).map(|()| None);
         };
         let positive = name.strip_prefix('^');
@@ -388,6 +397,7 @@ impl<'a> Parser<'a> {
         let is_octal = |rest: &str| rest.starts_with(|char: char| char.is_digit(8));
         let code = match self.next() {
             None => return Err(self.invalid(start, "ends with a backslash")),
+            // `\1` to `\7` alone are back references. With a further digit they start an octal code of up to three digits.
             Some(first @ '0'..='7') if first == '0' || is_octal(self.rest) => {
                 let more = self
                     .rest

@@ -5,6 +5,8 @@
 //!
 //! In `a|bc`, a branch leads to the steps `a` and `b`. The first list has these two steps. The successor of each step starts a
 //! further list: one with `c`, and one with the match.
+//!
+//! Each rule here imitates one of RE2's, also where a smaller program is possible, because Envoy's limit applies to RE2's size.
 
 use std::collections::HashMap;
 
@@ -197,6 +199,7 @@ impl Program {
         };
         while let Some(copy) = copies.pop() {
             all = self.then(copy, all);
+            // `copies.len()` is the position of this copy, and only the first `min` copies are required.
             if copies.len() >= min as usize {
                 all = self.optional(all);
             }
@@ -260,6 +263,7 @@ impl Program {
                 }
                 step
             };
+            // The sequences share their last bytes and their inner ranges, but no first byte and no single inner byte.
             let is_shared = depth > 0 && (next.is_none() || bytes.start < bytes.end);
             let step = if is_shared {
                 *suffixes
@@ -327,6 +331,7 @@ impl Program {
         if looped.matches_empty {
             return self.optional(looped);
         }
+        // `plus` has just added its branch. Starting there allows zero repetitions.
         looped.start = self.graph.len() - 1;
         looped.or_empty()
     }

@@ -1,4 +1,7 @@
 //! The load balancing settings of a cluster, which must fit each other and the cluster's type.
+//!
+//! A cluster has its policy in the *legacy* field `lb_policy`, or in the *typed* list `load_balancing_policy`. A type of cluster *provides*
+//! a policy if it brings its own balancer. A problem predicts a NACK, so a rule is silent if that depends on Envoy's build.
 
 use std::collections::BTreeSet;
 
@@ -172,6 +175,7 @@ fn provided_policy(cluster: Body<'_>, typed: Option<Body<'_>>, reporter: &mut Re
         None => is_original_dst,
         Some(Some((DNS_CLUSTER, _))) => false,
         Some(Some((name, _))) if PROVIDERS.contains(&name) => true,
+        // Another extension may or may not provide one.
         Some(_) => return,
     };
     let has_legacy_provided = cluster.number(LB_POLICY) == CLUSTER_PROVIDED;
@@ -277,12 +281,11 @@ fn typed_policy(policies: Body<'_>, reporter: &mut Reporter<'_>) {
     match package {
         "ring_hash" => ring_sizes(config, TYPED_RING_SIZES, &path, reporter),
         "maglev" => table_size(config, &path, reporter),
-        "subset"
-            if config
-                .message(SUBSET_POLICY)
-                .is_some_and(|inner| !inner.has(POLICIES)) =>
-        {
-            reporter.envoy(format!("{path}.{}", SUBSET_POLICY.0), is_empty, add_one);
+        "subset" => {
+            let inner = config.message(SUBSET_POLICY);
+            if inner.is_some_and(|inner| !inner.has(POLICIES)) {
+                reporter.envoy(format!("{path}.{}", SUBSET_POLICY.0), is_empty, add_one);
+            }
         }
         "wrr_locality" => {
             let inner = config.message(PICKING_POLICY).and_then(chosen_policy);

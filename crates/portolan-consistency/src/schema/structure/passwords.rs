@@ -29,6 +29,7 @@ pub(super) fn users(config: Body<'_>, reporter: &mut Reporter<'_>) {
     let Some(text) = config.message(USERS).and_then(inline) else {
         return;
     };
+    // A config dump has a placeholder instead of the users. The readers of dumps report it.
     if text == REDACTED.as_bytes() {
         return;
     }

@@ -37,6 +37,21 @@ pub(in crate::schema) struct Problem {
     pub(in crate::schema) is_duplicate_claim: bool,
 }
 
+impl Problem {
+    /// An error that no further field can resolve.
+    fn new(path: String, says: String, remedy: &'static str) -> Self {
+        Self {
+            rule: Rule::Structure,
+            path,
+            says,
+            remedy,
+            is_warning: false,
+            is_lack: false,
+            is_duplicate_claim: false,
+        }
+    }
+}
+
 impl Reporter<'_> {
     /// Reports a problem for which Envoy rejects the resource.
     pub(super) fn envoy(
@@ -45,7 +60,7 @@ impl Reporter<'_> {
         says: impl Into<String>,
         remedy: &'static str,
     ) {
-        self.report(Rule::Structure, path.into(), says.into(), remedy);
+        (self.report)(Problem::new(path.into(), says.into(), remedy));
     }
 
     /// As [`envoy`](Self::envoy), for a message that has none of the fields that can give something.
@@ -56,13 +71,8 @@ impl Reporter<'_> {
         remedy: &'static str,
     ) {
         (self.report)(Problem {
-            rule: Rule::Structure,
-            path: path.into(),
-            says: says.into(),
-            remedy,
-            is_warning: false,
             is_lack: true,
-            is_duplicate_claim: false,
+            ..Problem::new(path.into(), says.into(), remedy)
         });
     }
 
@@ -71,26 +81,16 @@ impl Reporter<'_> {
         // Inline routes are part of one filter chain, and a host from VHDS has no members.
         let is_between_members = self.is_resource && self.message != VIRTUAL_HOST.message_name();
         (self.report)(Problem {
-            rule: Rule::Structure,
-            path,
-            says,
-            remedy,
-            is_warning: false,
-            is_lack: false,
             is_duplicate_claim: is_between_members,
+            ..Problem::new(path, says, remedy)
         });
     }
 
     /// Reports a problem whose effect depends on the proxy's bootstrap or version, or on the date.
     pub(super) fn warn(&mut self, path: &str, says: String, remedy: &'static str) {
         (self.report)(Problem {
-            rule: Rule::Structure,
-            path: path.to_owned(),
-            says,
-            remedy,
             is_warning: true,
-            is_lack: false,
-            is_duplicate_claim: false,
+            ..Problem::new(path.to_owned(), says, remedy)
         });
     }
 
@@ -101,18 +101,9 @@ impl Reporter<'_> {
         says: impl Into<String>,
         remedy: &'static str,
     ) {
-        self.report(Rule::GrpcStructure, path.into(), says.into(), remedy);
-    }
-
-    pub(super) fn report(&mut self, rule: Rule, path: String, says: String, remedy: &'static str) {
         (self.report)(Problem {
-            rule,
-            path,
-            says,
-            remedy,
-            is_warning: false,
-            is_lack: false,
-            is_duplicate_claim: false,
+            rule: Rule::GrpcStructure,
+            ..Problem::new(path.into(), says.into(), remedy)
         });
     }
 }

@@ -1,4 +1,7 @@
 //! Certificates and keys in a resource. Those in files are on the proxy's machine.
+//!
+//! `reporter.envoy` predicts a NACK, so a rule is silent about what it cannot read: a file, PKCS #12, a key with a password, or the
+//! input of a custom validator. Dates only warn, because Envoy accepts an expired certificate.
 
 use std::time::SystemTime;
 
@@ -93,12 +96,11 @@ pub(super) fn authorities(context: Body<'_>, reporter: &mut Reporter<'_>) {
         return reporter.envoy(TRUSTED_CA.0, "is empty", remedy);
     }
     first_certificate(pem, TRUSTED_CA, reporter);
+    if !reporter.warns {
+        return;
+    }
     // A bundle often keeps an expired authority beside its successor.
-    let validities = if reporter.warns {
-        validities(pem)
-    } else {
-        Vec::new()
-    };
+    let validities = validities(pem);
     let last = validities.iter().map(|validity| validity.not_after).max();
     if let Some(last) = last.filter(|last| *last < SystemTime::now()) {
         let says = format!(
@@ -207,8 +209,7 @@ fn date(time: SystemTime) -> String {
     let since = time
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
-    match der::DateTime::from_unix_duration(since) {
-        Ok(date) => date.to_string(),
-        Err(_) => String::new(),
-    }
+    der::DateTime::from_unix_duration(since)
+        .map(|date| date.to_string())
+        .unwrap_or_default()
 }

@@ -125,6 +125,7 @@ pub(super) fn http_options(cluster: Body<'_>, reporter: &mut Reporter<'_>) {
     }
 }
 
+/// `path` gives the path of `options`. It is a function, so that a valid cluster costs no allocation.
 fn typed_options(
     cluster: Body<'_>,
     options: Body<'_>,
@@ -140,6 +141,7 @@ fn typed_options(
         let path = || format!("{}.http_protocol_options.{}.{}", path(), choice.0, HTTP2.0);
         header_limits::cluster(common, http2, &path, reporter);
     }
+    // With `auto_config`, ALPN can negotiate HTTP/2, so only the other two ways can rule it out.
     let negotiated = options.message(AUTO_CONFIG);
     let chosen = options
         .message(EXPLICIT_CONFIG)

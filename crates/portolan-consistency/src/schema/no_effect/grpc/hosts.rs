@@ -56,6 +56,7 @@ pub(super) struct Readers {
 /// The use that a client has for a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Use {
+    /// The client skips the route, or fails its calls.
     None,
     Forwards {
         inherits_retries: bool,
@@ -139,6 +140,7 @@ impl Host {
         }
     }
 
+    /// The order of the steps is that of gRPC's parsers: a route that they skip causes no NACK by the fields that they read later.
     fn read_route(&mut self, rule: Body<'_>, place: MessagePath<'_>) -> Use {
         let conditions = rule.message(route::MATCH).unwrap_or(Body::EMPTY).indexed();
         if conditions.has(route_match::PARAMETERS) {
@@ -317,7 +319,9 @@ fn path_of_no_method(conditions: Body<'_>) -> Option<(NamedField, &str)> {
     };
     let text = conditions.text(field);
     let fits = match text.strip_prefix('/').map(|rest| rest.split_once('/')) {
+        // Without a leading slash, only the empty prefix matches.
         None => !is_whole && text.is_empty(),
+        // `/pack` is the start of a service's name, but no whole path.
         Some(None) => !is_whole,
         Some(Some((service, method))) => {
             let lacks_method = is_whole && method.is_empty();

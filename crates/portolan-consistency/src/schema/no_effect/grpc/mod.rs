@@ -139,6 +139,7 @@ impl Grpc {
         let is_read = if change.type_url == ENDPOINT {
             self.reach.has(Target::Endpoints(name.clone()))
         } else if change.type_url == CLUSTER && self.reach.has(Target::Cluster(name.clone())) {
+            // A cluster with the same references reaches the same members and endpoints.
             if !keeps_soundness(change, update.checks) {
                 self.reach.follow_again(name, update);
             }
@@ -222,6 +223,7 @@ impl Grpc {
         }
     }
 
+    /// Updates `has_envoy`. It decides which faults count, so its change outdates each resource that gRPC reads.
     fn look_for_envoy(&mut self, update: &mut Update<'_>) {
         let all = update.snapshot.set(&LISTENER).map_or(0, |set| set.len());
         let has_envoy = all > self.listeners.len() || update.checks.has_external(&LISTENER);
