@@ -1,6 +1,5 @@
 //! Writes the files of Envoy's filesystem subscription.
 
-mod error;
 mod layout;
 mod rewrite;
 mod storage;
@@ -19,7 +18,6 @@ use portolan_types::envoy::config::bootstrap::v3::bootstrap::DynamicResources;
 use portolan_types::envoy::config::core::v3::Node;
 use prost::Message as _;
 
-pub use self::error::SubscriptionError;
 pub use self::layout::FileFormat;
 use self::layout::{FOLDERS, Layout};
 use self::rewrite::Rewriter;
@@ -358,4 +356,26 @@ impl Written {
     pub fn removed(&self) -> &[PathBuf] {
         &self.removed
     }
+}
+
+/// The reason why a snapshot was not written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SubscriptionError {
+    /// Files cannot express the snapshot, which is the fault of its data. No file has changed.
+    #[error("{0}")]
+    Unsupported(String),
+    /// The snapshot deletes the last listener or cluster, or more than half of at least ten. Usually its model is incomplete.
+    /// No file has changed.
+    #[error("{0}")]
+    MassDeletion(String),
+    /// The directory cannot be used. The files that exist fit together, and another call continues the change.
+    #[error("{}: {source}", path.display())]
+    #[non_exhaustive]
+    Io {
+        /// The file or directory.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
 }
