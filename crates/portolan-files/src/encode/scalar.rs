@@ -202,8 +202,9 @@ fn choice(choices: &EnumDescriptor, node: &Node<'_>) -> Result<i32, Reason> {
     let number = number.or_else(|| integer(node, i32::MIN, i32::MAX).ok());
     number.ok_or_else(|| {
         let found = match node.text() {
-            Some(text) => format!("{text:?}"),
-            None => node.kind().to_owned(),
+            Some(text) if text.len() > MAX_SHOWN => String::new(),
+            Some(text) => format!(" {text:?}"),
+            None => format!(" {}", node.kind()),
         };
         let names: Vec<_> = choices
             .values()
@@ -212,8 +213,34 @@ fn choice(choices: &EnumDescriptor, node: &Node<'_>) -> Result<i32, Reason> {
         let more = if names.len() > MAX_NAMES { ", …" } else { "" };
         let names = names[..names.len().min(MAX_NAMES)].join(", ");
         Reason {
-            with_value: format!("unrecognized enum value {found}; use one of {names}{more}"),
+            with_value: format!("unrecognized enum value{found}; use one of {names}{more}"),
             without_value: format!("unrecognized enum value; use one of {names}{more}"),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::MAX_SHOWN;
+    use crate::{ReadError, Reader};
+
+    fn error_for_cluster_type(value: &str) -> String {
+        let cluster = "'@type': type.googleapis.com/envoy.config.cluster.v3.Cluster";
+        let text = format!("{cluster}\nname: web\ntype: {value}\n");
+        match Reader::new().read("f", text.as_bytes()) {
+            Err(ReadError::Invalid(problems)) => problems[0].to_string(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn an_unknown_enum_value_is_quoted_only_if_it_is_short() {
+        let short = "x".repeat(MAX_SHOWN);
+        let error = error_for_cluster_type(&short);
+        assert!(error.contains(&format!("value {short:?}; use")), "{error}");
+
+        let error = error_for_cluster_type(&"x".repeat(MAX_SHOWN + 1));
+        let expected = "f:3:7: type: unrecognized enum value; use one of STATIC,";
+        assert!(error.starts_with(expected), "{error}");
+    }
 }
