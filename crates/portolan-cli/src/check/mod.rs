@@ -1,7 +1,6 @@
 //! `portolan check`: reports errors of files like a compiler. These are missing references, conflicts, unreferenced
 //! resources, invalid fields, and fields that do not fit together.
 
-mod envoy;
 mod report;
 
 use std::collections::BTreeMap;
@@ -9,7 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use portolan::consistency::{Checks, FindingKind, Severity};
-use portolan_files::{Content, merge};
+use portolan::core::{Name, Snapshot, TypeUrl};
+use portolan::envoy_gate::Verdict;
+use portolan::translator::internal::with_causes;
+use portolan_files::{Content, Place, merge};
 
 pub(crate) use self::report::counted;
 use self::report::{Format, GroupReport, Report};
@@ -18,6 +20,7 @@ use crate::files::FileOptions;
 use crate::findings::{self, Found, Local};
 use crate::folders::{Folders, GroupVerdict, is_excluded};
 use crate::print::short;
+use crate::proxies::Proxies;
 
 /// Checks files of xDS resources, or a directory as `portolan serve` reads it.
 ///
@@ -102,7 +105,7 @@ fn of_directory(path: &Path, args: &CheckArgs) -> Result<Report, Vec<Found>> {
         if let Some(envoy) = binary.filter(|_| group.verdict() == GroupVerdict::Served) {
             let place = |url: &_, name: &_| folders.place(group, url, name);
             let proxies = &args.options.proxies();
-            if let Some(mut found) = envoy::validate(envoy, group.snapshot(), proxies, place) {
+            if let Some(mut found) = ask_envoy(envoy, group.snapshot(), proxies, place) {
                 if found.is_unreadable() {
                     binary = None
                 } else {
@@ -183,7 +186,7 @@ fn of_files(contents: &[Content], args: &CheckArgs) -> Report {
     findings::locate(&mut found, |file| by_file.get(file).copied());
     if let Some(binary) = &args.envoy {
         let place = |url: &_, name: &_| merged.place(url, name);
-        found.extend(envoy::validate(binary, snapshot, proxies, place));
+        found.extend(ask_envoy(binary, snapshot, proxies, place));
     }
     let assumptions = Assumptions::new(proxies, &args.harmless);
     match args.expect.as_deref().map(ExpectationFile::read) {
@@ -203,4 +206,26 @@ fn of_files(contents: &[Content], args: &CheckArgs) -> Report {
         unchecked: unchecked.collect(),
         groups: Vec::new(),
     }
+}
+
+/// The error of Envoy, or the reason why it gives no verdict.
+fn ask_envoy<'p>(
+    binary: &Path,
+    snapshot: &Snapshot,
+    proxies: &Proxies,
+    place: impl Fn(&TypeUrl, &Name) -> Option<&'p Place>,
+) -> Option<Found> {
+    let rejection = match proxies.gate(binary).validate(snapshot) {
+        Ok(Verdict::Rejected(rejection)) => rejection,
+        Ok(_) => return None,
+        Err(error) => return Some(Found::unreadable(with_causes(&error))),
+    };
+    let says = rejection.message();
+    Some(match rejection.type_url().zip(rejection.name()) {
+        Some((url, name)) => {
+            let message = format!("{} {name:?}: {says}", short(url));
+            Found::new(Severity::Error, "envoy", message).at(place(url, name))
+        }
+        None => Found::new(Severity::Error, "envoy", says),
+    })
 }

@@ -2,7 +2,6 @@
 
 mod action;
 mod diff;
-mod exit;
 mod history;
 mod output;
 mod overview;
@@ -17,11 +16,22 @@ use std::process::ExitCode;
 use serde_json::json;
 
 pub(crate) use self::action::HEADING as ACTION_HEADING;
-use self::exit::Exit;
 pub(crate) use self::subcommands::OperatorCommand;
 use self::subcommands::Task;
 use crate::remote::{Failure, Remote};
 use crate::terminal::escape;
+
+/// The exit codes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Exit {
+    Good = 0,
+    /// The fleet needs attention, or a command has not reached all nodes.
+    Bad = 1,
+    /// The request failed or was denied.
+    Error = 2,
+    /// For `status`: a change is on its way. For the other commands: nothing happened.
+    Open = 3,
+}
 
 pub(crate) fn run(command: OperatorCommand) -> ExitCode {
     let (args, task) = command.split();

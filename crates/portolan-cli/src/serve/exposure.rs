@@ -13,8 +13,8 @@ use portolan::translator::internal::Withheld;
 
 use super::TlsArgs;
 use super::binding::GroupBy;
-use super::directory::Resources;
 use super::folder_groups::FolderGroups;
+use super::resources::Resources;
 use crate::folders::{Folders, GroupVerdict, Scope};
 
 /// The files whose secrets the wrong client could read.

@@ -15,8 +15,8 @@ use portolan::core::Snapshot;
 use portolan::steering::Steering;
 use portolan::translator::Publisher;
 
-use super::directory::Resources;
 use super::protection::Protected;
+use super::resources::Resources;
 use crate::folders::Folders;
 
 /// The number of folders in reserve. Those that vanished first leave first.

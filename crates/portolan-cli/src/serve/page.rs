@@ -8,8 +8,8 @@ use portolan::admin::{Commands, Token};
 use tokio::net::TcpListener;
 
 use super::advisories::Advisories;
-use super::directory::Resources;
 use super::etcd::Replicas;
+use super::resources::Resources;
 use crate::print::say;
 
 #[derive(Debug, clap::Args)]

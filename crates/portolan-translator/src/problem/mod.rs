@@ -1,6 +1,5 @@
 //! The problems of a group or a source, as the fleet page, the log and the metrics show them.
 
-mod frozen;
 pub(crate) mod logged_failure;
 #[cfg(feature = "metrics")]
 pub(crate) mod metrics;
@@ -11,9 +10,11 @@ use std::time::{Duration, SystemTime};
 
 use portolan_core::internal::LogLimit;
 use portolan_core::internal::text::cut_middle;
+use portolan_core::well_known::{ENDPOINT, SECRET};
+use portolan_core::{ResourceSet, Snapshot};
 use tokio::time::Instant;
 
-pub(crate) use self::frozen::Frozen;
+use self::logged_failure::LoggedFailure;
 use crate::report::error_text::{MAX_REASONS_LEN, first_reasons, with_causes};
 use crate::translator::UnknownGroup;
 use crate::{
@@ -224,6 +225,46 @@ fn denial(error: &GateError, is_by_guard: bool) -> (Cause, String) {
         (Cause::Malformed, error.to_string())
     } else {
         (Cause::GateDenied, with_causes(error))
+    }
+}
+
+/// The assignments and secrets of a group that no longer follow the model, for the log and the metrics.
+#[derive(Debug, Default)]
+pub(crate) struct Frozen {
+    pub(crate) count: usize,
+    /// Which change freezes which of them.
+    pub(crate) cause: String,
+}
+
+impl Frozen {
+    /// `published` returns the snapshot that the group is served.
+    pub(crate) fn of(report: &PublishReport, published: impl FnOnce() -> Option<Snapshot>) -> Self {
+        if let Some(past) = &report.past_denial {
+            return Self {
+                count: past.withheld.total(),
+                cause: past.causes.clone().unwrap_or_default(),
+            };
+        }
+        if report.is_current() && !report.failed_parts.is_empty() {
+            return Self {
+                count: report.frozen.total(),
+                cause: format!("failed parts freeze {}", report.frozen),
+            };
+        }
+        if report.is_current() || matches!(report.outcome, Outcome::NoSuchGroup) {
+            return Self::default();
+        }
+        let Some(snapshot) = published() else {
+            return Self::default();
+        };
+        let sizes = [ENDPOINT, SECRET].map(|url| snapshot.set(&url).map_or(0, ResourceSet::len));
+        Self {
+            count: sizes.iter().sum(),
+            cause: format!(
+                "all are frozen: {}",
+                LoggedFailure::of(&report.outcome).error
+            ),
+        }
     }
 }
 
