@@ -53,10 +53,7 @@ pub(super) fn without_renamed(
     previous: &Snapshot,
     next: &Snapshot,
 ) -> Vec<Name> {
-    let mut remaining = HashSet::new();
-    for resource in resources(next) {
-        remaining.extend(sites_in(kind, resource));
-    }
+    let remaining = all_sites(kind, next);
 
     let mut unserved = Vec::new();
     for resource in resources(previous) {
@@ -88,10 +85,8 @@ pub(super) fn without_renamed(
 
 /// Pairs the chains without a name with the chains of `next` that serve only new sites, and removes the paired ones.
 fn remove_edited_chains(unserved: &mut Vec<Member>, previous: &Snapshot, next: &Snapshot) {
-    let mut former_sites = HashSet::new();
-    for resource in resources(previous) {
-        former_sites.extend(sites_in(MemberKind::Chain, resource));
-    }
+    let former_sites = all_sites(MemberKind::Chain, previous);
+    // Each new chain has a number, and is listed under both its likenesses. `unpaired` lets only one of them take it.
     let mut new_chains = HashMap::<Likeness, Vec<usize>>::new();
     let mut unpaired = HashSet::new();
     for listener in resources(next).filter(|resource| *resource.type_url() == LISTENER) {
@@ -156,28 +151,30 @@ fn resources(snapshot: &Snapshot) -> impl Iterator<Item = &Resource> {
     snapshot.sets().flat_map(|(_, set)| set.iter())
 }
 
-/// The sites that a resource serves. A placeholder only rejects the requests for its sites.
-fn sites_in(kind: MemberKind, resource: &Resource) -> Vec<Site> {
-    let body = resource.body();
-    let mut sites = Vec::new();
-    match kind {
-        MemberKind::Host if *resource.type_url() == VIRTUAL_HOST => sites = domains(&body),
-        MemberKind::Host => {
-            for host in hosts_in(resource.type_url(), &body) {
-                if !name_of_host(host).is_some_and(|name| name.starts_with(STAND_IN)) {
-                    sites.extend(domains(host));
+/// The sites that a snapshot serves. A placeholder only rejects the requests for its sites.
+fn all_sites(kind: MemberKind, snapshot: &Snapshot) -> HashSet<Site> {
+    let mut sites = HashSet::new();
+    for resource in resources(snapshot) {
+        let body = resource.body();
+        match kind {
+            MemberKind::Host if *resource.type_url() == VIRTUAL_HOST => {
+                sites.extend(domains(&body));
+            }
+            MemberKind::Host => {
+                for host in hosts_in(resource.type_url(), &body) {
+                    if !name_of_host(host).is_some_and(|name| name.starts_with(STAND_IN)) {
+                        sites.extend(domains(host));
+                    }
                 }
             }
-        }
-        MemberKind::Chain if *resource.type_url() == LISTENER => {
-            for chain in chains(&body) {
-                if !is_placeholder(chain) {
+            MemberKind::Chain if *resource.type_url() == LISTENER => {
+                for chain in chains(&body).filter(|chain| !is_placeholder(chain)) {
                     sites.extend(sites_of_chain(chain));
                     sites.extend(remainder_of(chain, resource));
                 }
             }
+            MemberKind::Chain => {}
         }
-        MemberKind::Chain => {}
     }
     sites
 }

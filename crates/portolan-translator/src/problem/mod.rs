@@ -172,6 +172,7 @@ impl Problem {
         if cause == Cause::PartFailed && report.function_failed {
             reason.push_str("; the group gets no new private key while its own function fails");
         }
+        // `Problem::new` cuts the end of a long text, so the error yields room to the causes. These have less than 500 bytes.
         if report.past_denial.is_some() && frozen.count > 0 {
             let error = cut_middle(&reason, MAX_REASONS_LEN - frozen.cause.len());
             reason = format!("{error}; {}", frozen.cause);
@@ -179,6 +180,7 @@ impl Problem {
         Some(Self {
             deletion: report.deletion,
             frozen: frozen.count,
+            // After a denial, the status reads `None` as "all are frozen".
             withheld: match cause {
                 Cause::PartFailed => Some(report.frozen.clone()),
                 _ => (report.past_denial.as_ref()).map(|past| past.withheld.clone()),

@@ -7,7 +7,8 @@ use portolan_core::internal::text::cut_middle;
 /// Ends a chain in which an error is its own source.
 const MAX_CAUSES: usize = 32;
 
-/// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters.
+/// The number of reasons that a problem names, and their bytes together. A problem keeps 1,024 characters, and the rest of these
+/// is for the separators and for `and N more`.
 const MAX_REASONS: usize = 3;
 pub(crate) const MAX_REASONS_LEN: usize = 990;
 

@@ -1,4 +1,3 @@
-use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,7 +9,8 @@ pub(crate) const IS_CLOSED: &str =
 
 /// The failure of a part, such as `route "shop": the prefix must start with /`. If a function passes it on with `?`, it still
 /// names the part in which it began.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
+#[error("{part} {key:?}: {message}")]
 pub struct PartError {
     part: &'static str,
     key: Arc<str>,
@@ -29,7 +29,7 @@ impl PartError {
         }
     }
 
-    /// The same error, after the statement that `subject` is closed.
+    /// A copy for a report, with the statement that `subject` is closed. It lacks `ends_group`, which is only read from the original.
     pub(crate) fn closing(&self, subject: impl fmt::Display) -> Self {
         let message = format_args!("{subject} {IS_CLOSED}: {}", self.message);
         Self::new(self.part, &self.key, message)
@@ -62,11 +62,3 @@ impl PartError {
         &self.message
     }
 }
-
-impl fmt::Display for PartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:?}: {}", self.part, self.key, self.message)
-    }
-}
-
-impl Error for PartError {}

@@ -152,7 +152,7 @@ pub(crate) struct StatusStore<G> {
     tracked: Weak<Groups<G>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct GroupStatus {
     #[cfg_attr(
         not(feature = "consistency"),
@@ -215,9 +215,10 @@ impl<G: GroupKey> StatusStore<G> {
         let name = (problem.is_some() || findings.is_some()).then(name);
         let mut groups = lock(&self.groups);
         if let Some(name) = name {
-            groups
-                .entry(group.clone())
-                .or_insert_with(|| GroupStatus::new(name));
+            groups.entry(group.clone()).or_insert_with(|| GroupStatus {
+                name,
+                ..GroupStatus::default()
+            });
         }
         let Some(entry) = groups.get_mut(group) else {
             return;
@@ -296,17 +297,5 @@ impl<G: GroupKey> AnyStatusStore for StatusStore<G> {
     #[cfg(feature = "consistency")]
     fn advisories(&self, group: &str) -> Findings {
         self.advisories.of(group)
-    }
-}
-
-impl GroupStatus {
-    fn new(name: Arc<str>) -> Self {
-        Self {
-            name,
-            problem: None,
-            is_unused: false,
-            published: None,
-            denied: None,
-        }
     }
 }

@@ -82,6 +82,7 @@ impl<M: Send + 'static> ModelSource for DirectorySource<M> {
     type Model = M;
 
     async fn watch(&mut self, feed: &mut Feed<M>) -> Result<Infallible, BoxError> {
+        // `previous` is a listing that must appear once more before its files are read. `last_read` is that of the model.
         let mut previous = None;
         let mut last_read = None;
         loop {

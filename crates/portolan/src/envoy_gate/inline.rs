@@ -124,12 +124,7 @@ impl Inliner<'_, '_> {
         };
         if self.fold.has_secret(&secret.name) {
             message.clear_field_by_name("sds_config");
-        } else if self.in_cluster
-            && secret
-                .sds_config
-                .as_ref()
-                .is_some_and(is_from_the_same_stream)
-        {
+        } else if self.in_cluster && is_from_the_same_stream(secret.sds_config.as_ref()) {
             let source = Value::Message(reflected(&build::delta_service(ADS)));
             message.set_field_by_name("sds_config", source);
         }
@@ -152,10 +147,7 @@ impl Inliner<'_, '_> {
             self.fold
                 .piece::<TypedExtensionConfig>(&EXTENSION_CONFIG, &name)?
         };
-        let is_from_this_server = source
-            .config_source
-            .as_ref()
-            .is_some_and(is_from_the_same_stream);
+        let is_from_this_server = is_from_the_same_stream(source.config_source.as_ref());
         if let Some(config) = found.and_then(|found| found.typed_config) {
             let published = type_of(&config);
             let is_accepted = source
@@ -210,12 +202,10 @@ fn field<M: Message + Name + Default>(message: &DynamicMessage, name: &str) -> O
     }
     let value = message.get_field_by_name(name)?;
     let inner = value.as_message()?;
-    let is_meant = inner.descriptor().full_name() == M::full_name();
-    if is_meant {
-        inner.transcode_to().ok()
-    } else {
-        None
+    if inner.descriptor().full_name() != M::full_name() {
+        return None;
     }
+    inner.transcode_to().ok()
 }
 
 fn reflected<M: Message + Name>(message: &M) -> DynamicMessage {
@@ -231,9 +221,9 @@ fn described<M: Name>() -> MessageDescriptor {
     descriptor.expect("the schema has each generated type")
 }
 
-fn is_from_the_same_stream(source: &ConfigSource) -> bool {
+fn is_from_the_same_stream(source: Option<&ConfigSource>) -> bool {
     matches!(
-        source.config_source_specifier,
+        source.and_then(|source| source.config_source_specifier.as_ref()),
         Some(ConfigSourceSpecifier::Ads(_) | ConfigSourceSpecifier::Self_(_))
     )
 }

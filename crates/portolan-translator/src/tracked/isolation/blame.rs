@@ -153,11 +153,7 @@ impl<'a> WaiterSearch<'a> {
                 continue;
             };
             // A resource without virtual hosts or filter chains, such as a cluster, holds all values below its part.
-            let divided = if held.inner.is_empty() {
-                None
-            } else {
-                Some(held)
-            };
+            let divided = (!held.inner.is_empty()).then_some(held);
             self.add_with_values(WaitingPart::new(adder, cause, None), divided);
         }
         partly_held.retain(|part| !wholly_held.contains(part));
@@ -316,9 +312,5 @@ impl<'a> WaitingPart<'a> {
 }
 
 fn owner_if_named(inclusion: &Inclusion) -> Option<&Inclusion> {
-    if inclusion.run.names.is_empty() {
-        None
-    } else {
-        Some(inclusion)
-    }
+    (!inclusion.run.names.is_empty()).then_some(inclusion)
 }

@@ -3,6 +3,10 @@
 //! For example, the host `blog` keeps its published version after an invalid edit. The operator then moves a rule from the listener into
 //! each host. Holding the listener would let one tenant stop all revocations, and the old `blog` behind the new listener would have no
 //! rule. So the listener is published, and `blog` answers 404 until it is corrected. A tenant's filter chain is treated alike.
+//!
+//! In doubt, close: a needless closing stops one tenant who has a mistake, but a missed one admits clients whom the model refuses.
+//!
+//! A stale piece is either *kept*, with its published version, or is built from the *last good* result of a failed part.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -53,6 +57,7 @@ impl Closing<'_> {
         let mut closed = BTreeSet::new();
         let changes_shared_filters = LazyCell::new(|| changes_any_filters(change));
         for piece in &stale {
+            // A stale chain has its own old filters, so it can miss a new rule although nothing in front of it changes.
             let lacks_new_filters = piece.type_url == LISTENER
                 && self.wanted.changes_filters_of(piece)
                 && (*changes_shared_filters || self.needs_new_filters(piece, change));
@@ -96,13 +101,7 @@ impl Closing<'_> {
     ///
     /// The difference can be the tenant's own, and even be its mistake. That alone closes nothing.
     fn needs_new_filters(&self, chain: &Piece, change: &Pieces<'_>) -> bool {
-        let HoldSearch {
-            parts,
-            denials,
-            last_held,
-            references,
-            ..
-        } = *self.search;
+        let search = self.search;
         // Other tenants' new routes may rely on the new filters.
         let mut routes = change.with_backends(chain).into_iter();
         let is_shared_routes =
@@ -111,15 +110,16 @@ impl Closing<'_> {
             return true;
         }
         // A valid chain that already waited for its host has got other filters since.
-        last_held.is_some_and(|last| {
-            !denials.contains(chain)
-                && last.contains(chain)
-                && last
-                    .change_to(parts.built(), references)
-                    .changes_filters_of(chain)
-        })
+        let Some(last) = search.last_held else {
+            return false;
+        };
+        let since_last = || last.change_to(search.parts.built(), search.references);
+        !search.denials.contains(chain)
+            && last.contains(chain)
+            && since_last().changes_filters_of(chain)
     }
 
+    /// Adds to `closed` the pieces with a last good result that may be older than the rules in front of them.
     fn close_last_good(
         &self,
         access: &AccessChange<'_>,
@@ -142,8 +142,11 @@ impl Closing<'_> {
             };
             let has_new_rules = || !access.changed_rules(piece).is_empty();
             let must_close = if published.is_some() {
+                // The result is as old as when it was closed, so only a correction opens the piece again.
                 change.was_closed(piece) || has_new_rules()
             } else {
+                // The piece is new here. The group has earlier rules for it only if it had the resource, or the piece in another
+                // resource. A new group has neither, and follows the other groups.
                 let [published_resource, _] = change.contents(&piece.resource());
                 let has_moved =
                     || published_names.contains(&(piece.type_url.clone(), name.clone()));
@@ -185,6 +188,7 @@ fn is_closed_elsewhere(piece: &Piece, last_good: LastGood<'_>, peers: &[AccessCh
         if published.is_none() {
             continue;
         }
+        // One group that serves the host under the same rules shows that the host may run behind them.
         if !peer.pieces().was_closed(piece) && peer.changed_rules(piece).is_empty() {
             return false;
         }
@@ -221,12 +225,9 @@ pub(super) fn mark_closed_parts(search: &HoldSearch<'_>, holds: &mut Holds) {
             continue;
         }
         for piece in Piece::closed_members(resource) {
-            names.extend(
-                piece
-                    .member
-                    .clone()
-                    .map(|name| (piece.type_url.clone(), name)),
-            );
+            if let Some(name) = &piece.member {
+                names.insert((piece.type_url.clone(), name.clone()));
+            }
             let cause = holds.pieces.get(&piece);
             if let Some(cause) = cause.or_else(|| holds.pieces.get(&piece.resource())) {
                 holds.closed_by_cause.entry(cause.clone()).or_insert(piece);
@@ -239,13 +240,11 @@ pub(super) fn mark_closed_parts(search: &HoldSearch<'_>, holds: &mut Holds) {
     for inclusion in search.parts.inclusions.iter() {
         // A failed run may have ended before it named its pieces.
         let published = search.parts.unpublished.published_run(inclusion.id());
-        let mut runs = [
-            Some(&inclusion.run),
-            inclusion.run.last_good.as_ref(),
-            published,
-        ]
-        .into_iter()
-        .flatten();
+        let last_good = inclusion.run.last_good.as_ref();
+        let mut runs = [&inclusion.run]
+            .into_iter()
+            .chain(last_good)
+            .chain(published);
         if runs.any(|run| run.names.iter().any(|name| names.contains(name))) {
             holds.closed_parts.insert(inclusion.id());
         }

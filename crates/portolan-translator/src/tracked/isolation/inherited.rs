@@ -105,10 +105,8 @@ impl InheritedPieces {
 
     /// Whether the published version of a piece is older than the assembly. If a newer one loses its last good result, the model intends that.
     fn is_inherited(&self, piece: &Piece) -> bool {
-        match &self.always_kept {
-            Some(always_kept) => always_kept.contains(piece),
-            None => true,
-        }
+        let always_kept = self.always_kept.as_ref();
+        always_kept.is_none_or(|kept| kept.contains(piece))
     }
 }
 

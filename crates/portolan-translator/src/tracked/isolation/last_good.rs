@@ -97,6 +97,7 @@ impl<'a> Search<'a, '_, '_> {
         }
     }
 
+    /// Records where in a resource the stale value is. With empty `names`, it can be anywhere.
     fn add(&mut self, container: &Container, names: &[Key], last_good: LastGood<'a>) {
         let resource = &container.resource;
         let mut has_named_member = false;
@@ -111,30 +112,22 @@ impl<'a> Search<'a, '_, '_> {
         if has_named_member {
             return;
         }
+        let unnamed = &mut self.found.unnamed;
         if resource.type_url == LISTENER {
             for (chain, hosts) in container.inline_hosts.iter() {
                 let is_inline = |(url, name): &Key| *url == ROUTE && hosts.contains(name.as_str());
                 if names.is_empty() || names.iter().any(is_inline) {
-                    self.found
-                        .unnamed
-                        .entry(chain.clone())
-                        .or_insert(last_good.cause);
+                    unnamed.entry(chain.clone()).or_insert(last_good.cause);
                 }
             }
             return;
         }
         // A discovered host has no closed version. Only those of the failed part itself are known to be stale.
-        let is_own_discovered_host = resource.type_url == VIRTUAL_HOST
-            && last_good
-                .run
-                .resources
-                .iter()
-                .any(|own| Piece::of(own) == *resource);
+        let mut own = last_good.run.resources.iter();
+        let is_own_discovered_host =
+            resource.type_url == VIRTUAL_HOST && own.any(|own| Piece::of(own) == *resource);
         if names.is_empty() || is_own_discovered_host {
-            self.found
-                .unnamed
-                .entry(resource.clone())
-                .or_insert(last_good.cause);
+            unnamed.entry(resource.clone()).or_insert(last_good.cause);
         }
     }
 

@@ -149,6 +149,7 @@ impl Fleet {
             }
 
             verdict = self.merge(&round.answers, round.spread(), &mut awaited);
+            // A conflict counts from its first merge. A replica that is only late with its answer must not restart that time.
             if verdict.is_conflict {
                 let since = conflict.map_or_else(Instant::now, |conflict| conflict.since);
                 conflict = Some(Conflict {
@@ -175,6 +176,8 @@ impl Fleet {
     }
 
     /// Merges the answers of one round, which has taken the time `spread`.
+    ///
+    /// In doubt, an edit is not `Live`, and a rejected one is partly applied. A missing answer is the default, which is not current.
     fn merge(&self, answers: &[Answer], spread: Duration, awaited: &mut AwaitedClients) -> Verdict {
         let is_used = answers.iter().any(|answer| answer.is_used);
         let is_current = answers.iter().all(|answer| answer.is_current);
@@ -193,13 +196,16 @@ impl Fleet {
         let has_enough_nodes = verdict.acked.len() + verdict.nacked.len() >= self.min_nodes;
         let is_complete = is_published && verdict.pending.is_empty() && has_enough_nodes;
 
+        // An upper limit of the pieces that the edit has changed in a snapshot, see `edit_size`.
         let pieces = concerned.iter().map(|answer| answer.published_pieces).max();
         if let Some(error) = concerned.iter().find_map(|answer| answer.error.clone()) {
             verdict.state = PartState::Failed;
+            // The failed part is held, but other parts of the edit can be published, also by a replica without an answer.
             verdict.is_partly_applied = pieces > Some(0) || !is_current;
             verdict.is_conflict = false;
             verdict.reason = Some(error);
         } else if verdict.state == PartState::Nacked {
+            // A node that NACKs one piece can have accepted the others.
             let is_refused_by_all = is_complete && verdict.acked.is_empty();
             verdict.is_partly_applied = pieces > Some(1) || !is_refused_by_all;
         } else if is_complete {
@@ -209,6 +215,7 @@ impl Fleet {
                 PartState::Unused
             };
         } else if !verdict.is_conflict {
+            // Nothing is decided. A conflict keeps its NACK as the reason; any other reason turns `Pending` into `Withheld`.
             verdict.reason = if is_current {
                 concerned.iter().find_map(|answer| answer.withheld.clone())
             } else {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use portolan_core::internal::field_numbers::{listener, route_configuration};
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{LISTENER, ROUTE, VIRTUAL_HOST};
-use portolan_core::{Name, Resource, ResourceSet, Snapshot, TypeUrl};
+use portolan_core::{Name, Resource, Snapshot, TypeUrl};
 
 use super::Culprit;
 use crate::envoy_gate::fold::Key;
@@ -21,6 +21,7 @@ pub(super) struct Members {
     /// The other encoded fields.
     rest: Vec<u8>,
     is_rest_changed: bool,
+    /// Each member, and whether it differs from the published snapshot. A position is an index into this list.
     all: Vec<(Member, bool)>,
 }
 
@@ -79,16 +80,11 @@ impl Members {
     /// The snapshot without the other members.
     pub(super) fn only(&self, positions: Range<usize>) -> Snapshot {
         let (url, name) = &self.resource;
-        let edit = |url: &TypeUrl| {
-            self.snapshot
-                .set(url)
-                .cloned()
-                .unwrap_or_else(ResourceSet::empty)
-                .edit()
-        };
+        let edit = |url: &TypeUrl| self.snapshot.set(url).cloned().unwrap_or_default().edit();
         let mut body = self.rest.clone();
         let mut hosts = edit(&VIRTUAL_HOST);
         for (at, (member, _)) in self.all.iter().enumerate() {
+            // `body` starts without inline members, but `hosts` starts with all discovered ones.
             match member {
                 Member::Inline { encoded, .. } if positions.contains(&at) => body.extend(encoded),
                 Member::Discovered(host) if !positions.contains(&at) => {
@@ -118,12 +114,13 @@ impl Members {
             member: None,
             is_changed: self.is_rest_changed,
         };
-        let Some((member, is_changed)) = position.map(|at| &self.all[at]) else {
+        // An unchanged member has worked with the published resource, so the rest of the resource is to blame.
+        let changed = position
+            .map(|at| &self.all[at])
+            .filter(|(_, is_changed)| *is_changed);
+        let Some((member, _)) = changed else {
             return whole;
         };
-        if !is_changed {
-            return whole;
-        }
         let (resource, member) = match member {
             Member::Inline { path, .. } => (whole.resource, Some(path.clone())),
             Member::Discovered(host) => ((VIRTUAL_HOST, host.clone()), None),
