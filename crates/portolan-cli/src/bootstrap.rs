@@ -167,14 +167,9 @@ fn for_envoy(args: BootstrapArgs) -> Result<String, Box<dyn Error>> {
     if args.id.is_empty() {
         return Err("--id is empty, and Envoy does not start without an id".into());
     }
-    let groups = [
-        &*args.cluster,
-        args.from.as_ref().map_or("", StaticConfig::group),
-    ];
-    let group = groups
-        .into_iter()
-        .find(|name| !name.is_empty())
-        .unwrap_or(DEFAULT_CLUSTER);
+    let of_file = args.from.as_ref().map_or("", StaticConfig::group);
+    let mut groups = [&*args.cluster, of_file].into_iter();
+    let group = groups.find(|it| !it.is_empty()).unwrap_or(DEFAULT_CLUSTER);
     let print = |bootstrap| -> Result<String, Box<dyn Error>> {
         Ok(to_yaml(&match &args.from {
             Some(file) => file.under(bootstrap)?,
@@ -189,6 +184,7 @@ fn for_envoy(args: BootstrapArgs) -> Result<String, Box<dyn Error>> {
         }
         return print(bootstrap);
     }
+    // The owner is the replica that this group prefers. Beside --replica, `host` is only the name to verify, and no address.
     let replicas = rank(&args.replica, group);
     let owner = replicas.first();
     let host = args.host.as_deref();

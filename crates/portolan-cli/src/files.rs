@@ -50,8 +50,8 @@ pub(crate) struct FileOptions {
 
 impl FileOptions {
     pub(crate) fn proxies(&self) -> Proxies {
-        Proxies::new(self.external.clone(), self.bootstrap.clone())
-            .with_skipped_checks(self.skip_check.clone())
+        let bootstrap = self.bootstrap.clone();
+        Proxies::new(self.external.clone(), bootstrap, self.skip_check.clone())
     }
 
     pub(crate) fn reader(&self) -> Result<Reader, String> {

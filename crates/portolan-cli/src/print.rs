@@ -71,3 +71,8 @@ pub(crate) fn short(url: &TypeUrl) -> &str {
     let name = url.message_name();
     name.rsplit_once('.').map_or(name, |(_, short)| short)
 }
+
+/// "1 node", "2 nodes".
+pub(crate) fn counted(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}

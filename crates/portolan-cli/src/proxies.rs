@@ -10,6 +10,7 @@ use portolan::core::well_known::{CLUSTER, SECRET};
 use portolan::envoy_gate::EnvoyGate;
 use portolan::resources::EnvoyReferences;
 use portolan::types::envoy::config::bootstrap::v3::Bootstrap;
+use portolan::types::envoy::config::bootstrap::v3::bootstrap::StaticResources;
 use portolan::types::envoy::config::bootstrap::v3::runtime_layer::LayerSpecifier;
 use portolan::types::envoy::extensions::transport_sockets::tls::v3::Secret;
 use portolan::types::prost_types::Struct;
@@ -40,30 +41,24 @@ pub(crate) struct Proxies {
 }
 
 impl Proxies {
-    pub(crate) fn new(mut external: Vec<External>, bootstrap: Option<Arc<Bootstrap>>) -> Self {
-        for own in bootstrap
-            .iter()
-            .flat_map(|bootstrap| &bootstrap.static_resources)
-        {
+    pub(crate) fn new(
+        mut external: Vec<External>,
+        bootstrap: Option<Arc<Bootstrap>>,
+        skipped_checks: Vec<SkippedCheck>,
+    ) -> Self {
+        for own in bootstrap.iter().flat_map(|it| &it.static_resources) {
             let clusters = own.clusters.iter().map(|cluster| (CLUSTER, &cluster.name));
             let secrets = own.secrets.iter().map(|secret| (SECRET, &secret.name));
-            external.extend(
-                clusters
-                    .chain(secrets)
-                    .map(|(url, name)| (url, Some(name.clone()))),
-            );
+            for (url, name) in clusters.chain(secrets) {
+                external.push((url, Some(name.clone())));
+            }
         }
         Self {
             external,
             bootstrap,
             sections: None,
-            skipped_checks: Vec::new(),
+            skipped_checks,
         }
-    }
-
-    pub(crate) fn with_skipped_checks(mut self, checks: Vec<SkippedCheck>) -> Self {
-        self.skipped_checks = checks;
-        self
     }
 
     /// Without `--bootstrap`, takes the settings of the first file that is a bootstrap.
@@ -91,40 +86,36 @@ impl Proxies {
         self.skipped_checks.contains(&(kind, None))
     }
 
-    /// Whether the proxies get this resource from elsewhere. Without a name: all resources of the type.
-    pub(crate) fn have(&self, url: &TypeUrl, name: Option<&str>) -> bool {
+    /// Whether the proxies have this resource without the control plane. Without a name: all resources of the type.
+    pub(crate) fn have_locally(&self, url: &TypeUrl, name: Option<&str>) -> bool {
         let mut external = self.external.iter();
         external.any(|(own, only)| own == url && (only.is_none() || only.as_deref() == name))
+            || (*url == CLUSTER && name.is_some_and(|name| self.have_static_cluster(name)))
     }
 
     /// Whether the bootstrap has a cluster of this name, so that Envoy ignores a served one.
     pub(crate) fn have_static_cluster(&self, name: &str) -> bool {
-        let Some(bootstrap) = &self.bootstrap else {
+        if self.bootstrap.is_none() {
             return name == SERVER;
-        };
-        let mut clusters = bootstrap
-            .static_resources
-            .iter()
-            .flat_map(|resources| &resources.clusters);
-        clusters.any(|cluster| cluster.name == name)
+        }
+        self.own()
+            .is_some_and(|own| own.clusters.iter().any(|it| it.name == name))
     }
 
     /// Whether the bootstrap has a listener of this name, so that Envoy ACKs a served one and ignores it.
     pub(crate) fn have_static_listener(&self, name: &str) -> bool {
-        let Some(bootstrap) = &self.bootstrap else {
-            return false;
-        };
-        let mut listeners = bootstrap
-            .static_resources
-            .iter()
-            .flat_map(|resources| &resources.listeners);
-        listeners.any(|listener| listener.name == name)
+        self.own()
+            .is_some_and(|own| own.listeners.iter().any(|it| it.name == name))
     }
 
     /// The secret of this name in the bootstrap. Envoy uses it for each reference without `sds_config`.
     pub(crate) fn static_secret(&self, name: &str) -> Option<&Secret> {
-        let own = self.bootstrap.as_ref()?.static_resources.as_ref()?;
-        own.secrets.iter().find(|secret| secret.name == name)
+        self.own()?.secrets.iter().find(|it| it.name == name)
+    }
+
+    /// The static resources of `--bootstrap`.
+    fn own(&self) -> Option<&StaticResources> {
+        self.bootstrap.as_ref()?.static_resources.as_ref()
     }
 
     /// The checks of the publish loop, for the log and the fleet page. The files have passed [all checks](Self::checks) before.
@@ -143,11 +134,7 @@ impl Proxies {
             };
         }
         // A static listener reads served routes and clusters, so no group of these proxies is gRPC-only.
-        let own = self
-            .bootstrap
-            .as_ref()
-            .and_then(|bootstrap| bootstrap.static_resources.as_ref());
-        if own.is_some_and(|own| !own.listeners.is_empty()) {
+        if self.own().is_some_and(|own| !own.listeners.is_empty()) {
             checks = checks.with_further_listeners();
         }
         checks
@@ -250,7 +237,7 @@ mod tests {
         let is_denied = |listeners| {
             let mut bootstrap = Bootstrap::default();
             bootstrap.static_resources.get_or_insert_default().listeners = listeners;
-            let checks = Proxies::new(Vec::new(), Some(Arc::new(bootstrap))).checks();
+            let checks = Proxies::new(Vec::new(), Some(Arc::new(bootstrap)), Vec::new()).checks();
             checks
                 .with_policy(FindingKind::Schema, Policy::Deny)
                 .check(&snapshot)

@@ -61,13 +61,9 @@ pub(crate) fn page(command: &Command) -> String {
             .map(|sub| format!("`{}`", sub.get_name()))
             .collect();
         page += &format!("\n## {heading}\n\nFor {}.\n\n{about}\n", names.join(", "));
-        page += &table(
-            users
-                .iter()
-                .take(1)
-                .flat_map(|sub| sub.get_arguments())
-                .filter(is_shared),
-        );
+        // All of them have the same flags.
+        let args = users.iter().take(1).flat_map(|sub| sub.get_arguments());
+        page += &table(args.filter(is_shared));
     }
     page.trim_end().to_owned()
 }
@@ -78,44 +74,25 @@ fn table<'a>(args: impl Iterator<Item = &'a Arg>) -> String {
 }
 
 fn row(arg: &Arg) -> String {
-    let takes_values = arg.get_action().takes_values();
-    let value = arg
-        .get_value_names()
-        .and_then(<[_]>::first)
-        .filter(|_| takes_values);
-    let flags = [
-        arg.get_short().map(|short| format!("-{short},")),
-        arg.get_long().map(|long| format!("--{long}")),
-    ];
-    let name: Vec<_> = flags
-        .into_iter()
-        .chain([value.map(ToString::to_string)])
-        .flatten()
-        .collect();
+    let mut name = Vec::from_iter(arg.get_short().map(|short| format!("-{short},")));
+    name.extend(arg.get_long().map(|long| format!("--{long}")));
     let help = arg.get_long_help().or_else(|| arg.get_help());
-    let mut help = help
-        .map(ToString::to_string)
-        .unwrap_or_default()
-        .trim_end_matches('.')
-        .to_owned()
-        + ".";
-    let values = arg.get_possible_values();
-    let values: Vec<_> = values
-        .iter()
-        .map(|value| format!("`{}`", value.get_name()))
-        .collect();
-    help.extend(
-        (takes_values && !values.is_empty()).then(|| format!(" One of {}.", values.join(", "))),
-    );
-    let default = arg
-        .get_default_values()
-        .first()
-        .filter(|value| takes_values && !value.is_empty());
-    help.extend(default.map(|value| format!(" Default: `{}`.", value.to_string_lossy())));
-    let help = help
-        .split_whitespace()
-        .collect::<Vec<_>>()
-        .join(" ")
-        .replace('|', "\\|");
-    format!("| `{}` | {help} |\n", name.join(" "))
+    let help = help.map(ToString::to_string).unwrap_or_default();
+    let mut help = format!("{}.", help.trim_end_matches('.'));
+    // A switch has values and a default too, but the user never types them.
+    if arg.get_action().takes_values() {
+        let value = arg.get_value_names().and_then(<[_]>::first);
+        name.extend(value.map(ToString::to_string));
+        let values = arg.get_possible_values();
+        let values = Vec::from_iter(values.iter().map(|it| format!("`{}`", it.get_name())));
+        if !values.is_empty() {
+            help += &format!(" One of {}.", values.join(", "));
+        }
+        if let Some(default) = arg.get_default_values().first().filter(|it| !it.is_empty()) {
+            help += &format!(" Default: `{}`.", default.to_string_lossy());
+        }
+    }
+    // A line break or a bar would end the cell.
+    let help = Vec::from_iter(help.split_whitespace()).join(" ");
+    format!("| `{}` | {} |\n", name.join(" "), help.replace('|', "\\|"))
 }

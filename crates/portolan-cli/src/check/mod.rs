@@ -13,7 +13,6 @@ use portolan::envoy_gate::Verdict;
 use portolan::translator::internal::with_causes;
 use portolan_files::{Content, Place, merge};
 
-pub(crate) use self::report::counted;
 use self::report::{Format, GroupReport, Report};
 use crate::explain::{Assumptions, ExpectationFile, HarmlessFilters};
 use crate::files::FileOptions;
@@ -87,7 +86,7 @@ fn of_directory(path: &Path, args: &CheckArgs) -> Result<Report, Vec<Found>> {
     let folders = Folders::load(path, &args.options).map_err(|found| vec![*found])?;
     let mut report = Report {
         findings: folders.findings(),
-        resources: Some(folders.groups().map(|(_, group)| group.own_len()).sum()),
+        resources: Some(folders.groups().map(|(_, group)| group.own().len()).sum()),
         ..Report::default()
     };
     report.findings.extend(folders.overrides());
@@ -107,6 +106,7 @@ fn of_directory(path: &Path, args: &CheckArgs) -> Result<Report, Vec<Found>> {
             let proxies = &args.options.proxies();
             if let Some(mut found) = ask_envoy(envoy, group.snapshot(), proxies, place) {
                 if found.is_unreadable() {
+                    // Envoy gave no verdict. One such error is enough, so the other groups do not run it.
                     binary = None
                 } else {
                     obstacle = Some("Envoy rejects the resources");
@@ -195,14 +195,10 @@ fn of_files(contents: &[Content], args: &CheckArgs) -> Report {
         None => {}
     }
     let unchecked = absent.iter().map(|(url, n)| (short(url).to_owned(), *n));
+    let sizes = contents.iter().map(|content| content.resources().len());
     Report {
         findings: found,
-        resources: Some(
-            contents
-                .iter()
-                .map(|content| content.resources().len())
-                .sum(),
-        ),
+        resources: Some(sizes.sum()),
         unchecked: unchecked.collect(),
         groups: Vec::new(),
     }

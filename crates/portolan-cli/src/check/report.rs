@@ -6,7 +6,7 @@ use portolan::consistency::Severity;
 use serde_json::{Value, json};
 
 use crate::findings::Found;
-use crate::print::{complain, print_json, say};
+use crate::print::{complain, counted, print_json, say};
 use crate::terminal::escape;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -112,10 +112,6 @@ impl Report {
             "unchecked": self.unchecked,
         })
     }
-}
-
-pub(crate) fn counted(count: usize, one: &str) -> String {
-    format!("{count} {one}{}", if count == 1 { "" } else { "s" })
 }
 
 /// A workflow command. The text of a file cannot end it or start another one.

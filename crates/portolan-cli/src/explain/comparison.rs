@@ -19,6 +19,19 @@ use super::values;
 
 const MAX_CHANGES: usize = 200;
 
+/// The fields that must be equal for several groups to share one entry.
+const CHANGE_KEY: [&str; 2] = ["summary", "request"];
+const DRAIN_KEY: [&str; 2] = ["listener", "filter_chain"];
+const EDIT_KEY: [&str; 7] = [
+    "summary",
+    "request",
+    "values",
+    "doubt",
+    "further_routes",
+    "further_requests",
+    "omitted_requests",
+];
+
 const DROPPED_FIELDS: &str = "the dumps differ in fields that are newer than this command; `portolan check` lists such fields";
 
 #[derive(Default, Serialize)]
@@ -59,35 +72,12 @@ impl Comparison {
             let json = with_values(&impact);
             // A change of the shared files appears in each folder.
             let label = (groups.len() > 1).then_some(group);
-            add(
-                &mut all.changes,
-                list(&json, "changes"),
-                label,
-                &["summary", "request"],
-            );
+            add(&mut all.changes, list(&json, "changes"), label, &CHANGE_KEY);
             all.omitted += impact.omitted() + keep_worst(&mut all.changes);
-            add(
-                &mut all.edits,
-                list(&json, "edits"),
-                label,
-                &[
-                    "summary",
-                    "request",
-                    "values",
-                    "doubt",
-                    "further_routes",
-                    "further_requests",
-                    "omitted_requests",
-                ],
-            );
+            add(&mut all.edits, list(&json, "edits"), label, &EDIT_KEY);
             all.omitted_edits += count(&json, "omitted_edits") + keep_worst(&mut all.edits);
             let drains = portolan::admin::internal::drains_between(old, new);
-            add(
-                &mut all.drains,
-                &drains,
-                label,
-                &["listener", "filter_chain"],
-            );
+            add(&mut all.drains, &drains, label, &DRAIN_KEY);
             all.gaps.extend(impact.gaps().iter().cloned());
             all.harmless_filters
                 .extend(impact.harmless_filters().iter().cloned());
@@ -111,13 +101,10 @@ impl Comparison {
     /// Adds the files and lines. All groups share this step, because it parses the files again.
     fn locate(&mut self, sides: [&ConfigFiles; 2], groups: &BTreeSet<Option<&str>>) {
         // An entry has the steps of its first group. It lists no group if there is only one.
-        let group_of = |entry: &Value| match list(entry, "groups").first() {
-            Some(first) => groups
-                .iter()
-                .find(|group| **group == first.as_str())
-                .copied()
-                .flatten(),
-            None => groups.first().copied().flatten(),
+        let group_of = |entry: &Value| {
+            let first = list(entry, "groups").first();
+            let is_meant = |group: &Option<&str>| first.is_none_or(|name| *group == name.as_str());
+            groups.iter().copied().find(is_meant).flatten()
         };
         for (files, side) in sides.into_iter().zip(["before", "after"]) {
             let mut steps = Vec::new();

@@ -41,6 +41,7 @@ impl MissingSearch<'_> {
         let lacks_cluster = findings
             .iter()
             .any(|finding| missing_type(finding) == Some(&CLUSTER));
+        // A missing cluster is an error only if this bootstrap is all that Envoy has. `lacks_cluster` only saves the search.
         let needs_all_clusters = lacks_cluster
             && self.is_in_files(&CLUSTER)
             && bootstrap
@@ -82,10 +83,8 @@ impl MissingSearch<'_> {
             else {
                 continue;
             };
-            let exists = merged.snapshot().lookup(url, name).present().is_some()
-                || self.proxies.have(url, Some(name))
-                || *url == CLUSTER && self.proxies.have_static_cluster(name);
-            if exists {
+            let is_in_file = merged.snapshot().lookup(url, name).present().is_some();
+            if is_in_file || self.proxies.have_locally(url, Some(name)) {
                 continue;
             }
             let severity = if self.is_in_files(url) {

@@ -67,19 +67,28 @@ fn kinds() -> impl clap::builder::TypedValueParser<Value = usize> {
 }
 
 pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
-    let Outcome {
-        comparison,
-        findings,
-        unfollowed,
-    } = match compare(args) {
-        Ok(result) => result,
-        Err(error) => {
-            if args.markdown {
-                say(plan_text::markdown_of_failure(&error));
-            }
-            return fail(&error);
+    compare(args).unwrap_or_else(|error| {
+        if args.markdown {
+            say(plan_text::markdown_of_failure(&error));
         }
-    };
+        fail(&error)
+    })
+}
+
+/// Prints the plan. After an error, it has printed nothing to standard output.
+fn compare(args: &PlanArgs) -> Result<ExitCode, String> {
+    let old = ConfigFiles::load(&args.old, &args.options)?;
+    let new = ConfigFiles::load(&args.new, &args.options)?;
+    let sides = [&old, &new];
+    ConfigFiles::check_group(&sides, args.group.as_deref())?;
+    let groups = groups_of(sides, args.group.as_deref());
+    let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
+    let comparison = Comparison::new(sides, &groups, &assumptions);
+    let mut unfollowed = Vec::new();
+    unfollowed.extend(unfollowed_sources(&args.old, &old));
+    unfollowed.extend(unfollowed_sources(&args.new, &new));
+    let findings = NewFindings::between(sides, &groups, &args.options);
+
     for warning in &unfollowed {
         complain(format_args!("warning: {warning}"));
     }
@@ -95,7 +104,7 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
     }
     // Such a change can be of any kind, so no `--fail-on` lets it pass.
     let has_unknown = comparison.kinds().any(|kind| kind == "unknown");
-    if !findings.errors.is_empty() {
+    Ok(if !findings.errors.is_empty() {
         ExitCode::from(INVALID)
     } else if comparison.kinds().any(|kind| rank(kind) <= args.fail_on) {
         ExitCode::FAILURE
@@ -103,31 +112,6 @@ pub(crate) fn plan(args: &PlanArgs) -> ExitCode {
         ExitCode::from(INCOMPLETE)
     } else {
         ExitCode::SUCCESS
-    }
-}
-
-struct Outcome {
-    comparison: Comparison,
-    findings: NewFindings,
-    /// A warning for each side whose bootstrap has further sources of resources.
-    unfollowed: Vec<String>,
-}
-
-fn compare(args: &PlanArgs) -> Result<Outcome, String> {
-    let old = ConfigFiles::load(&args.old, &args.options)?;
-    let new = ConfigFiles::load(&args.new, &args.options)?;
-    let sides = [&old, &new];
-    ConfigFiles::check_group(&sides, args.group.as_deref())?;
-    let groups = groups_of(sides, args.group.as_deref());
-    let assumptions = Assumptions::new(&args.options.proxies(), &args.harmless);
-    let comparison = Comparison::new(sides, &groups, &assumptions);
-    let mut unfollowed = Vec::new();
-    unfollowed.extend(unfollowed_sources(&args.old, &old));
-    unfollowed.extend(unfollowed_sources(&args.new, &new));
-    Ok(Outcome {
-        comparison,
-        findings: NewFindings::between(sides, &groups, &args.options),
-        unfollowed,
     })
 }
 

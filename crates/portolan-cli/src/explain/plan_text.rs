@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::new_findings::NewFindings;
 use super::output::{count, list, text};
 use super::source::place;
-use crate::check::counted;
 use crate::findings::Found;
+use crate::print::counted;
 
 const MAX_FINDINGS: usize = 50;
 
@@ -73,12 +73,9 @@ pub(crate) fn describe_requests(impact: &Value, max: usize) -> Vec<String> {
         lines.push(format!("  and {omitted} more, none of them worse"));
     }
     let doubts = Doubts::of(edits, list(impact, "gaps"));
-    lines.extend(
-        doubts
-            .of_edits
-            .iter()
-            .map(|doubt| format!("Not certain: {doubt}.")),
-    );
+    for doubt in &doubts.of_edits {
+        lines.push(format!("Not certain: {doubt}."));
+    }
     lines.extend(doubts.gaps.iter().map(|gap| format!("Incomplete: {gap}.")));
     if !doubts.remedies.is_empty() {
         lines.push(format!("{REMEDY} {}", doubts.remedies.join(" ")));
@@ -292,20 +289,14 @@ fn extent(edit: &Value) -> Option<String> {
             parts.push(format!("and {}", counted(count(edit, field), thing)));
         }
     }
-    if parts.is_empty() {
-        return None;
-    }
-    Some(parts.join(", "))
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 /// The last place of the way on each side, and the groups.
 fn origin(edit: &Value) -> Option<String> {
     let places = ["before", "after"].map(|side| Some(format!("{side}: {}", place(&edit[side])?)));
     let parts: Vec<_> = places.into_iter().flatten().chain(groups(edit)).collect();
-    if parts.is_empty() {
-        return None;
-    }
-    Some(parts.join(", "))
+    (!parts.is_empty()).then(|| parts.join(", "))
 }
 
 fn groups(entry: &Value) -> Option<String> {
@@ -325,22 +316,15 @@ fn groups(entry: &Value) -> Option<String> {
 }
 
 fn drain(drain: &Value) -> String {
-    let part = |title, field| {
-        drain
-            .get(field)
-            .filter(|value| !value.is_null())
-            .map(|value| format!("{title} {}", text(value)))
-    };
-    let parts: Vec<_> = [
-        part("filter chain", "filter_chain"),
-        part("listener", "listener"),
-    ]
-    .into_iter()
-    .flatten()
-    .collect();
-    [parts.join(" of ")]
-        .into_iter()
-        .chain(groups(drain))
-        .collect::<Vec<_>>()
-        .join(", ")
+    let mut subject = Vec::new();
+    for (title, field) in [("filter chain", "filter_chain"), ("listener", "listener")] {
+        if !drain[field].is_null() {
+            subject.push(format!("{title} {}", text(&drain[field])));
+        }
+    }
+    let subject = subject.join(" of ");
+    match groups(drain) {
+        Some(groups) => format!("{subject}, {groups}"),
+        None => subject,
+    }
 }

@@ -13,7 +13,7 @@ use super::unfollowed::unfollowed_sources;
 use crate::files::FileOptions;
 use crate::findings::some_of;
 use crate::print::{complain, print_json, say};
-use crate::remote::{Remote, RemoteArgs, encode};
+use crate::remote::{Remote, RemoteArgs, encode, runtime};
 use crate::terminal::escape;
 
 /// The number of earlier routes that are shown without `--all`.
@@ -133,20 +133,12 @@ fn of_control_plane(args: &RequestArgs, group: &str, url: &str) -> Result<Value,
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.extend_pairs([("url", url), ("method", args.method())]);
     query.extend_pairs(args.headers.iter().map(|header| ("header", header)));
-    query.extend_pairs(
-        args.connect_to
-            .iter()
-            .map(|address| ("connect_to", address)),
-    );
+    query.extend_pairs(args.connect_to.iter().map(|to| ("connect_to", to)));
     query.extend_pairs(args.configuration.iter().map(|id| ("configuration", id)));
     let harmless = args.harmless.names.iter();
     query.extend_pairs(harmless.map(|name| ("harmless_filter", name)));
     let path = format!("groups/{}/explain?{}", encode(group), query.finish());
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
-    runtime
+    runtime()?
         .block_on(Remote::new(&args.remote)?.get(&path))
         .map_err(|failure| failure.text)
 }
@@ -159,14 +151,14 @@ impl RequestArgs {
     }
 
     fn request(&self, url: &str) -> Result<HttpRequest, InvalidHttpRequest> {
-        let request = HttpRequest::new(url)?.with_method(self.method())?;
-        let request = self
-            .headers
-            .iter()
-            .try_fold(request, |request, line| request.with_header_line(line))?;
-        self.connect_to
-            .iter()
-            .try_fold(request, |request, to| request.with_connect_to(to))
+        let mut request = HttpRequest::new(url)?.with_method(self.method())?;
+        for line in &self.headers {
+            request = request.with_header_line(line)?;
+        }
+        match &self.connect_to {
+            Some(to) => request.with_connect_to(to),
+            None => Ok(request),
+        }
     }
 }
 
@@ -174,6 +166,8 @@ fn code_of(step: &Value) -> Option<&str> {
     step["code"].as_str()
 }
 
+/// A line for each step. The earlier routes that the request does not take are a `near_miss` if their path matches, and else
+/// `skipped`. Without `shows_all`, one line counts those beyond [`MAX_SKIPPED`].
 fn describe(explanation: &Value, shows_all: bool) -> String {
     let steps = list(explanation, "steps");
     let count = |code: &str| {
@@ -191,6 +185,7 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
         _ => (near.min(MAX_SKIPPED), 0),
     };
     let mut hidden = near + other - near_left - other_left;
+    // The label, the text and the place in the files.
     let mut rows: Vec<(String, String, Option<String>)> = Vec::new();
     let mut is_in_host = false;
     for step in steps {
@@ -198,12 +193,10 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
             Some("near_miss") => &mut near_left,
             Some("skipped") => &mut other_left,
             code => {
+                // The count follows the routes, so it precedes the first other step after the virtual host.
                 if hidden > 0 && is_in_host {
-                    rows.push((
-                        "skipped".to_owned(),
-                        format!("{hidden} routes; --all lists them"),
-                        None,
-                    ));
+                    let count = format!("{hidden} routes; --all lists them");
+                    rows.push(("skipped".to_owned(), count, None));
                     hidden = 0;
                 }
                 is_in_host |= code == Some("virtual_host");
@@ -216,11 +209,9 @@ fn describe(explanation: &Value, shows_all: bool) -> String {
             rows.push(("skipped".to_owned(), text(&step["text"]), place(step)));
         }
     }
-    rows.extend(
-        explanation["caveat"]
-            .as_str()
-            .map(|caveat| ("note".to_owned(), escape(caveat), None)),
-    );
+    if let Some(caveat) = explanation["caveat"].as_str() {
+        rows.push(("note".to_owned(), escape(caveat), None));
+    }
     let widths = rows
         .iter()
         .filter(|row| row.2.is_some())

@@ -14,6 +14,7 @@ use portolan_files::internal::{ClassifiedJson as Json, ClassifiedText as Text};
 use serde_json::Value;
 
 use super::map_keys::PUBLIC_MAPS;
+use crate::print::counted;
 
 const MAX_LINES: usize = 6;
 const MAX_VALUE_BYTES: usize = 120;
@@ -71,6 +72,7 @@ pub(super) fn describe<'m>(
             let [before, after] = [field.before, field.after]
                 .map(|side| side.as_ref().map_or_else(|| "unset".to_owned(), show));
             let path = field.path;
+            // The texts are redacted, so two different secrets look alike.
             if before == after {
                 lines.push(format!("{filter}{colon}{path} changed"));
                 continue;
@@ -82,10 +84,7 @@ pub(super) fn describe<'m>(
     omitted += lines.len().saturating_sub(MAX_LINES);
     lines.truncate(MAX_LINES);
     if omitted > 0 {
-        lines.push(format!(
-            "and {}",
-            crate::check::counted(omitted, "further field")
-        ));
+        lines.push(format!("and {}", counted(omitted, "further field")));
     }
     lines
 }

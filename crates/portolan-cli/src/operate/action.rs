@@ -10,11 +10,11 @@ use std::time::Duration;
 use portolan::admin::api::CommandReport;
 use serde_json::{Value, json};
 
-use super::output::{Lines, count};
+use super::output::Lines;
 use super::past_time::PastTime;
 use super::progress::Watch;
 use super::{Exit, diff};
-use crate::print::print_json;
+use crate::print::{counted, print_json};
 use crate::remote::{Failure, Remote, typed, variable};
 
 /// The heading of the flags that all these commands have.
@@ -174,8 +174,8 @@ fn describe(preview: &CommandReport) -> Lines {
     lines.add(format_args!("{}.", preview.summary));
     lines.add(format_args!(
         "This affects {} with {} on this replica.",
-        count(preview.group_count as u64, "group"),
-        count(preview.nodes as u64, "node")
+        counted(preview.group_count, "group"),
+        counted(preview.nodes, "node")
     ));
     let listed = preview.groups.iter().take(MAX_PREVIEWED);
     let omitted = preview.group_count.saturating_sub(listed.len());
@@ -183,7 +183,7 @@ fn describe(preview: &CommandReport) -> Lines {
         ["GROUP", "EFFECT"],
         listed.map(|group| [group.name.clone(), group.effect.clone()]),
     );
-    lines.omitted(omitted as u64, "group");
+    lines.omitted(omitted, "group");
     if let Some(diff) = &preview.diff {
         diff::describe(diff, MAX_PREVIEWED, &mut lines);
     }

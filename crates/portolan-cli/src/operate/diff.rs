@@ -31,6 +31,7 @@ pub(super) async fn run(args: DiffArgs, remote: &mut Remote, json: bool) -> Resu
     };
     let mut path = format!("groups/{}/{route}?", encode(&args.group));
     for (name, value, default) in [("from", &args.from, "previous"), ("to", &args.to, "model")] {
+        // Each route has its own defaults, and the one for publications takes only numbers.
         if value != default {
             path.push_str(&format!("{name}={}&", encode(value)));
         }
@@ -52,11 +53,8 @@ pub(super) async fn run(args: DiffArgs, remote: &mut Remote, json: bool) -> Resu
     if !args.publications && [&args.from, &args.to].iter().any(|end| *end == "model") {
         // Without steering, this route has no group.
         let path = format!("steering/{}", encode(&args.group));
-        if remote
-            .read::<SteeredGroupJson>(&path)
-            .await
-            .is_ok_and(|group| group.restored)
-        {
+        let group = remote.read::<SteeredGroupJson>(&path).await;
+        if group.is_ok_and(|group| group.restored) {
             lines.gap();
             lines.add("WARNING: the model may be older than the source, because the group has no nodes, or no valid source since the start");
         }
@@ -95,14 +93,9 @@ pub(super) fn describe(diff: &DifferenceJson, max: usize, lines: &mut Lines) {
             .filter_chain
             .iter()
             .map(|chain| format!("filter chain {chain}"));
-        let listener = drain
-            .listener
-            .iter()
-            .map(|listener| format!("listener {listener}"));
-        lines.add(format_args!(
-            "  {}",
-            Vec::from_iter(chain.chain(listener)).join(" of ")
-        ));
+        let listener = drain.listener.iter().map(|name| format!("listener {name}"));
+        let subject = Vec::from_iter(chain.chain(listener)).join(" of ");
+        lines.add(format_args!("  {subject}"));
     }
     lines.omitted(omitted(drains, diff.omitted_drains, max), "drain");
 }
@@ -132,6 +125,6 @@ fn describe_change(change: &ResourceChangeJson, max: usize, lines: &mut Lines) {
 }
 
 /// The entries that the control plane or this command leaves out.
-fn omitted<T>(listed: &[T], unlisted: usize, max: usize) -> u64 {
-    unlisted.saturating_add(listed.len().saturating_sub(max)) as u64
+fn omitted<T>(listed: &[T], unlisted: usize, max: usize) -> usize {
+    unlisted.saturating_add(listed.len().saturating_sub(max))
 }

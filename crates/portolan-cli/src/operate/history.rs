@@ -8,8 +8,8 @@ use portolan::admin::api::{
 use serde_json::json;
 
 use super::Exit;
-use super::output::{Lines, age, count, parse_time};
-use crate::print::print_json;
+use super::output::{Lines, age, parse_time};
+use crate::print::{counted, print_json};
 use crate::remote::{Failure, Remote, encode};
 
 pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<Exit, Failure> {
@@ -79,6 +79,7 @@ pub(super) async fn run(group: &str, remote: &mut Remote, json: bool) -> Result<
     let decisions = decisions.map(|decision| (parse_time(&decision.at), decision.text));
     let updates = history.updates.iter().map(|update| {
         let text = match update.publication {
+            // The change is from before a restart, and has no number.
             0 => format!("the source changed {}", update.text),
             number => format!("publication {number} changed {}", update.text),
         };
@@ -109,7 +110,7 @@ fn of_source(entries: &[ConfigurationJson]) -> &[ConfigurationJson] {
 }
 
 fn describe_nack(nack: &NackJson, lines: &mut Lines) {
-    let nodes = count(nack.node_count as u64, "node");
+    let nodes = counted(nack.node_count, "node");
     let mut line = format!("NACKed by {nodes}: {}", nack.type_name);
     if let Some(first) = nack.resources.first() {
         line += &format!(" {first}");
@@ -121,7 +122,7 @@ fn describe_nack(nack: &NackJson, lines: &mut Lines) {
         line += &format!(", changed in {}", change.id);
     }
     if nack.other_changes > 0 {
-        let others = count(nack.other_changes as u64, "other rejected change");
+        let others = counted(nack.other_changes, "other rejected change");
         line += &format!(" and in {others}");
     }
     if let Some(first) = nack.first_changed_in {
@@ -145,14 +146,12 @@ fn changes_for_nodes(entry: &ConfigurationJson) -> String {
     }
 }
 
-fn changes(
-    ChangeCounts {
-        added,
-        changed,
-        removed,
-    }: ChangeCounts,
-) -> String {
-    let kinds = [(added, "added"), (changed, "changed"), (removed, "removed")];
+fn changes(counts: ChangeCounts) -> String {
+    let kinds = [
+        (counts.added, "added"),
+        (counts.changed, "changed"),
+        (counts.removed, "removed"),
+    ];
     let kinds = kinds.into_iter().filter(|(count, _)| *count > 0);
     Vec::from_iter(kinds.map(|(count, kind)| format!("{count} {kind}"))).join(", ")
 }
@@ -161,33 +160,28 @@ fn state(entry: &ConfigurationJson, history: &HistoryJson) -> String {
     let is_past = !entry.served && !entry.on_canaries;
     let nodes = entry.nodes.unwrap_or_default();
     let do_all_nack = nodes.nacking > 0 && nodes.nacking == nodes.assigned;
-    let assigned = count(nodes.assigned as u64, "node");
+    let assigned = counted(nodes.assigned, "node");
     let nacks = format!("NACKed by {} of {assigned}", nodes.nacking);
     let without_ack = if entry.was_nacked {
         "NACKed and never ACKed"
     } else {
         "never served"
     };
+    let reached = |reach| is_past && entry.reached == Some(reach);
+    let is_previous = history.previous == Some(entry.id) && !entry.repeated;
+    let has_gap = follows_gap(entry, &history.entries);
+    // All states that apply are listed.
     let states = [
         (entry.model, "model"),
         (entry.served && !do_all_nack, "served"),
         (entry.on_canaries, "on canaries"),
         (entry.denied, "rolled back"),
         (nodes.nacking > 0, nacks.as_str()),
-        (is_past && entry.reached == Some(Reach::None), without_ack),
-        (
-            is_past && entry.reached == Some(Reach::Some),
-            "reached only some nodes",
-        ),
-        (
-            history.previous == Some(entry.id) && !entry.repeated,
-            "previous",
-        ),
+        (reached(Reach::None), without_ack),
+        (reached(Reach::Some), "reached only some nodes"),
+        (is_previous, "previous"),
         (entry.repeated, "repeated above"),
-        (
-            follows_gap(entry, &history.entries),
-            "after omitted changes",
-        ),
+        (has_gap, "after omitted changes"),
         (entry.omitted > 0, "secrets not stored"),
     ];
     let states = states

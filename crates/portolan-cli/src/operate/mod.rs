@@ -18,7 +18,7 @@ use serde_json::json;
 pub(crate) use self::action::HEADING as ACTION_HEADING;
 pub(crate) use self::subcommands::OperatorCommand;
 use self::subcommands::Task;
-use crate::remote::{Failure, Remote};
+use crate::remote::{Failure, Remote, runtime};
 use crate::terminal::escape;
 
 /// The exit codes.
@@ -35,13 +35,9 @@ enum Exit {
 
 pub(crate) fn run(command: OperatorCommand) -> ExitCode {
     let (args, task) = command.split();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let result = match (runtime, Remote::new(&args)) {
+    let result = match (runtime(), Remote::new(&args)) {
         (Ok(runtime), Ok(mut remote)) => runtime.block_on(perform(task, &mut remote, args.json)),
-        (Err(error), _) => Err(format!("cannot start: {error}").into()),
-        (_, Err(error)) => Err(error.into()),
+        (Err(error), _) | (_, Err(error)) => Err(error.into()),
     };
     let exit = result.unwrap_or_else(|Failure { code, text, .. }| {
         if args.json {

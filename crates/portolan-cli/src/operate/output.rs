@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use portolan::admin::api::NoteJson;
 use portolan::core::internal::text::abbreviate;
 
-use crate::print::say;
+use crate::print::{counted, say};
 use crate::terminal::{escape, shell_word};
 
 /// The number of characters of a cell, except in the last column.
@@ -74,9 +74,9 @@ impl Lines {
             if !named.is_empty() {
                 line += &format!(" for {}", named.join(", "));
             }
-            let more = note.group_count.saturating_sub(named.len()) as u64;
+            let more = note.group_count.saturating_sub(named.len());
             if more > 0 {
-                line += &format!(" and {}", count(more, "more group"));
+                line += &format!(" and {}", counted(more, "more group"));
             }
             line += &format!(": {}", note.text);
             let end = note.until.as_deref().and_then(parse_time);
@@ -88,11 +88,11 @@ impl Lines {
     }
 
     /// Counts the entries that a list leaves out.
-    pub(super) fn omitted(&mut self, number: u64, noun: &str) {
+    pub(super) fn omitted(&mut self, number: usize, noun: &str) {
         if number > 0 {
             self.add(format_args!(
                 "and {}",
-                count(number, &format!("more {noun}"))
+                counted(number, &format!("more {noun}"))
             ));
         }
     }
@@ -123,11 +123,6 @@ fn in_largest_unit(time: Duration) -> String {
 /// A time from the JSON.
 pub(super) fn parse_time(text: &str) -> Option<SystemTime> {
     humantime::parse_rfc3339(text).ok()
-}
-
-/// "1 node", "2 nodes".
-pub(super) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Like [`shell_word`], for a line of limited length.

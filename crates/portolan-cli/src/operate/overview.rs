@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use portolan::admin::api::{
     CommandRecord, CommandsJson, FleetJson, GroupJson, GroupRolloutJson, GroupsJson, NodeCounts,
-    NodeJson, NodeState, PATIENCE, ProblemJson, SharedRolloutJson, SteeredGroupJson, SteeringJson,
-    TypeVerdictJson, UnmatchedNamesJson,
+    NodeJson, NodeState, PATIENCE, ProblemJson, SharedRolloutJson, StageJson, SteeredGroupJson,
+    SteeringJson, TypeVerdictJson, UnmatchedNamesJson,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -46,6 +46,16 @@ pub(super) enum ListedRollout {
     },
 }
 
+impl ListedRollout {
+    /// The names of its first groups, and its stage.
+    pub(super) fn names_and_stage(&self) -> (&[String], &StageJson) {
+        match self {
+            Self::Own { rollout, names, .. } => (names, &rollout.stage),
+            Self::Shared(shared) => (&shared.names, &shared.stage),
+        }
+    }
+}
+
 impl FleetOverview {
     pub(super) async fn read(remote: &mut Remote) -> Result<Self, Failure> {
         let fleet = remote.read("fleet?fresh").await?;
@@ -55,23 +65,19 @@ impl FleetOverview {
         let shared = shared
             .into_iter()
             .filter(|rollout| rollout.failure.is_none());
+        // A group in a shared rollout is already listed with that one.
+        let is_own = |rollout: &GroupRolloutJson| rollout.shared.is_none();
         let own = steering.groups.into_iter();
-        let own = own.filter(|group| {
-            group
-                .rollout
-                .as_ref()
-                .is_some_and(|rollout| rollout.shared.is_none())
-        });
+        let own = own.filter(|group| group.rollout.as_ref().is_some_and(is_own));
+        let rollouts = shared
+            .map(ListedRollout::Shared)
+            .chain(own.filter_map(own_rollout));
         // A control plane can lack these routes.
         let groups: GroupsJson = remote.read("groups").await.unwrap_or_default();
         let commands: CommandsJson = remote.read("commands").await.unwrap_or_default();
         Ok(Self {
             fleet,
-            rollouts: Vec::from_iter(
-                shared
-                    .map(ListedRollout::Shared)
-                    .chain(own.filter_map(own_rollout)),
-            ),
+            rollouts: rollouts.collect(),
             fleet_rollback,
             groups: groups.groups,
             commands: commands.log,
@@ -88,6 +94,7 @@ impl FleetOverview {
         fleet
             .nodes
             .retain(|node| node.description.group.as_deref() == Some(group));
+        // A problem without groups concerns all. This replica's problems of the group are replaced by `problems`.
         fleet.problems.retain(|problem| {
             let is_elsewhere =
                 problem.replica.is_some() && problem.groups.iter().any(|name| name == group);
@@ -120,14 +127,14 @@ impl FleetOverview {
                 && !node.denied
                 && self.age(node) > PATIENCE
         };
+        let mut replicas = self.fleet.other_replicas.iter();
+        // If the list omits nodes, one of those can be connected.
+        let are_all_lost =
+            !nodes.is_empty() && self.fleet.omitted == 0 && nodes.iter().all(is_lost);
         if self.fleet.problems.iter().any(|problem| !problem.warning)
-            || self
-                .fleet
-                .other_replicas
-                .iter()
-                .any(|replica| replica.error.is_some())
+            || replicas.any(|replica| replica.error.is_some())
             || nodes.iter().any(is_denied)
-            || (!nodes.is_empty() && self.fleet.omitted == 0 && nodes.iter().all(is_lost))
+            || are_all_lost
             || summary.nacking + summary.behind_over_30s > 0
         {
             Exit::Bad

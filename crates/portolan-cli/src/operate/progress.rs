@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Exit;
-use super::output::{Lines, count};
+use super::output::Lines;
+use crate::print::counted;
 use crate::remote::{Remote, encode};
 
 const INTERVAL: Duration = Duration::from_millis(400);
@@ -35,18 +36,15 @@ impl Watch<'_> {
             return (Value::Null, Exit::Good);
         }
         let parameter = |name| Some(format!("{name}={}", encode(self.target[name].as_str()?)));
-        let path = format!(
-            "progress?{}",
-            parameter("group")
-                .or_else(|| parameter("node"))
-                .unwrap_or_default()
-        );
+        let query = parameter("group").or_else(|| parameter("node"));
+        let path = format!("progress?{}", query.unwrap_or_default());
         let start = Instant::now();
         let mut shown = String::new();
         let mut was_over = false;
         loop {
             sleep(INTERVAL).await;
             let answer = remote.read::<ProgressJson>(&path).await;
+            // A failed read counts as open work, so the wait goes on and never ends as a success.
             let is_open = answer.as_ref().map_or(true, |progress| {
                 progress.waiting.count > 0
                     || progress.rolling_out.count > 0
@@ -73,45 +71,35 @@ impl Watch<'_> {
         }
     }
 
-    fn conclude(&self, progress: &ProgressJson, is_open: bool, now: SystemTime) -> Exit {
-        let is_replaced = self
-            .to
-            .zip(progress.configuration)
-            .is_some_and(|(to, served)| to != served);
-        let (verdict, exit) = if self.cancels_rollout && progress.keeping.count > 0 {
-            (
-                "The rollout is cancelled, but nodes keep a change that has not passed it. Run `portolan rollback` for their group, which reaches all nodes.",
-                Exit::Bad,
-            )
+    /// The reason why the command has not reached its purpose. The most urgent one comes first.
+    fn shortfall(&self, progress: &ProgressJson, is_open: bool) -> Option<&'static str> {
+        let target_and_served = self.to.zip(progress.configuration);
+        Some(if self.cancels_rollout && progress.keeping.count > 0 {
+            "The rollout is cancelled, but nodes keep a change that has not passed it. Run `portolan rollback` for their group, which reaches all nodes."
         } else if progress.nacked.count > 0 {
-            ("The command is in effect, but nodes NACK.", Exit::Bad)
+            "The command is in effect, but nodes NACK."
         } else if only_waits_for_secrets(progress) {
-            (
-                "The command is in effect. The listed nodes have ACKed all that they got, but wait for secrets: the source is unavailable, is invalid or lacks them. Running proxies keep theirs.",
-                Exit::Bad,
-            )
+            "The command is in effect. The listed nodes have ACKed all that they got, but wait for secrets: the source is unavailable, is invalid or lacks them. Running proxies keep theirs."
         } else if is_open {
-            (
-                "The command is in effect, but has not reached all nodes yet. `portolan status` shows the rest.",
-                Exit::Bad,
-            )
-        } else if is_replaced {
-            (
-                "A later change or command has replaced the rollback.",
-                Exit::Bad,
-            )
+            "The command is in effect, but has not reached all nodes yet. `portolan status` shows the rest."
+        } else if target_and_served.is_some_and(|(to, served)| to != served) {
+            "A later change or command has replaced the rollback."
         } else if self.ends_hold && progress.held.count > 0 {
-            (
-                "The command is in effect, but the nodes do not get all that is in the source.",
-                Exit::Bad,
-            )
-        } else if progress.acked == 0 {
-            (
+            "The command is in effect, but the nodes do not get all that is in the source."
+        } else {
+            return None;
+        })
+    }
+
+    /// Prints the result. `is_open` is set if the time has run out, or the last read has failed.
+    fn conclude(&self, progress: &ProgressJson, is_open: bool, now: SystemTime) -> Exit {
+        let (verdict, exit) = match self.shortfall(progress, is_open) {
+            Some(reason) => (reason, Exit::Bad),
+            None if progress.acked == 0 => (
                 "The command is in effect. No such node is connected.",
                 Exit::Good,
-            )
-        } else {
-            ("Done. All nodes have ACKed.", Exit::Good)
+            ),
+            None => ("Done. All nodes have ACKed.", Exit::Good),
         };
         self.show(|lines| {
             let lists = [
@@ -130,9 +118,9 @@ impl Watch<'_> {
             lines.notes(&progress.notes, now);
             lines.gap();
             if exit == Exit::Good
-                && let Some(counted) = counted(progress)
+                && let Some(coverage) = coverage(progress)
             {
-                lines.add(counted);
+                lines.add(coverage);
             }
             lines.add(verdict);
         });
@@ -149,13 +137,13 @@ impl Watch<'_> {
 }
 
 /// The others do not know a replica that has started without access to etcd, so only the operator can notice that one is missing.
-fn counted(progress: &ProgressJson) -> Option<String> {
+fn coverage(progress: &ProgressJson) -> Option<String> {
     let names = &progress.counted_replicas;
     if names.is_empty() {
         return None;
     }
-    let nodes = count(progress.acked as u64, "node");
-    let replicas = count(names.len() as u64, "replica");
+    let nodes = counted(progress.acked, "node");
+    let replicas = counted(names.len(), "replica");
     Some(format!(
         "Counted {nodes} on {replicas}: {}.",
         names.join(", ")
@@ -175,20 +163,17 @@ fn waits_for_secrets(node: &NamedReason) -> bool {
 }
 
 fn summary(progress: &ProgressJson) -> String {
-    let [acked, nacked, waiting, replicas] = [
-        progress.acked,
-        progress.nacked.count,
-        progress.waiting.count,
-        progress.replicas.count,
-    ]
-    .map(|count| count as u64);
-    let nodes = count(acked.saturating_add(nacked).saturating_add(waiting), "node");
+    let acked = progress.acked;
+    let nacked = progress.nacked.count;
+    let waiting = progress.waiting.count;
+    let replicas = progress.replicas.count;
+    let nodes = counted(acked.saturating_add(nacked).saturating_add(waiting), "node");
     let mut line = format!("{acked} of {nodes} ACKed");
     if nacked > 0 {
         line.push_str(&format!(", {nacked} NACKed"));
     }
     if replicas > 0 {
-        line.push_str(&format!("; waiting for {}", count(replicas, "replica")));
+        line.push_str(&format!("; waiting for {}", counted(replicas, "replica")));
     }
     let rollout = progress.rolling_out.first.first();
     line.extend(rollout.map(|rollout| format!("; {}", rollout.reason)));

@@ -9,16 +9,17 @@ use portolan::admin::api::{
 };
 
 use super::Exit;
-use super::output::{Lines, age, count, parse_time, quote};
+use super::output::{Lines, age, parse_time, quote};
 use super::overview::{FleetOverview, ListedRollout};
 use crate::folders::ONLY_CERTIFICATES_PASS;
+use crate::print::counted;
 use crate::remote::Remote;
 
 const MAX_COMMANDS: usize = 5;
 /// The number of disconnected nodes that are listed without `--long`.
 const MAX_DISCONNECTED: usize = 5;
 
-/// Lists at most `max` nodes, groups and rollouts.
+/// Lists at most `max` nodes, groups and rollouts. `usize::MAX` stands for `--long`, which also lists the healthy nodes.
 pub(super) fn describe(status: &FleetOverview, exit: Exit, max: usize, remote: &Remote) -> Lines {
     let now = remote.now();
     let mut lines = Lines::default();
@@ -84,7 +85,7 @@ fn headline(counts: &NodeCounts, exit: Exit) -> String {
         disconnected,
         ..
     } = *counts;
-    let connected = count(counts.nodes.saturating_sub(disconnected) as u64, "node");
+    let connected = counted(counts.nodes.saturating_sub(disconnected), "node");
     let latest = counts.latest.saturating_sub(earlier);
     let mut line = format!("{verdict}. {connected}: {latest} on the latest publication,");
     if earlier > 0 {
@@ -106,7 +107,7 @@ fn describe_left_behind(nodes: &[NodeJson<'_>], lines: &mut Lines) {
     lines.gap();
     lines.add(format_args!(
         "Warning: {} left without a change",
-        count(left as u64, "node")
+        counted(left, "node")
     ));
     lines.add("  A proxy that still runs serves its old configuration until it reconnects.");
     lines.add("  Check whether these proxies hang, have lost their machine, or cannot reach the control plane.");
@@ -115,32 +116,22 @@ fn describe_left_behind(nodes: &[NodeJson<'_>], lines: &mut Lines) {
 /// The rollouts, the groups that changed last, and the last commands.
 fn describe_changes(status: &FleetOverview, max: usize, now: SystemTime, lines: &mut Lines) {
     let rollouts = status.rollouts.iter().take(max).map(|rollout| {
-        let (name, to, stage) = match rollout {
-            ListedRollout::Own { rollout, names, .. } => {
-                (names[0].clone(), rollout.to.to_string(), &rollout.stage)
-            }
-            ListedRollout::Shared(shared) => match &shared.names[..] {
-                [name] if shared.groups == 1 => (name.clone(), String::new(), &shared.stage),
-                _ => (
-                    count(shared.groups as u64, "group"),
-                    String::new(),
-                    &shared.stage,
-                ),
-            },
+        let (names, stage) = rollout.names_and_stage();
+        let (groups, to) = match rollout {
+            ListedRollout::Own { rollout, .. } => (1, rollout.to.to_string()),
+            // Each group of a shared rollout has its own target.
+            ListedRollout::Shared(shared) => (shared.groups, String::new()),
         };
-        [
-            name,
-            to,
-            format!("{} of {}", stage.step, stage.steps),
-            canaries(stage, now),
-        ]
+        let name = match names {
+            [name] if groups == 1 => name.clone(),
+            _ => counted(groups, "group"),
+        };
+        let step = format!("{} of {}", stage.step, stage.steps);
+        [name, to, step, canaries(stage, now)]
     });
     lines.table(["ROLLOUT IN", "TO", "STEP", "CANARIES"], rollouts);
     for rollout in status.rollouts.iter().take(max) {
-        let (names, stage) = match rollout {
-            ListedRollout::Own { rollout, names, .. } => (&names[..], &rollout.stage),
-            ListedRollout::Shared(shared) => (&shared.names[..], &shared.stage),
-        };
+        let (names, stage) = rollout.names_and_stage();
         if let (Some(group), Some(warning)) = (names.first(), &stage.warning) {
             lines.gap();
             lines.add(format_args!("Warning for {group}: {warning}"));
@@ -163,7 +154,7 @@ fn describe_changes(status: &FleetOverview, max: usize, now: SystemTime, lines: 
         ["GROUP", "NODES", "CONFIGURATION", "SERVED FOR", "PROBLEM"],
         rows,
     );
-    lines.omitted(groups.len().saturating_sub(max) as u64, "group");
+    lines.omitted(groups.len().saturating_sub(max), "group");
     let commands = status.commands.iter().take(MAX_COMMANDS).map(|record| {
         let result = if record.succeeded { "done" } else { "failed" };
         [
@@ -190,12 +181,9 @@ fn canaries(stage: &StageJson, now: SystemTime) -> String {
     let end = stage.soak_ends.as_deref().and_then(parse_time);
     let left = end.and_then(|end| end.duration_since(now).ok());
     text.extend(left.map(|left| format!("; next step in {} s", left.as_secs())));
-    text.extend(
-        stage
-            .waits_for
-            .iter()
-            .map(|reason| format!("; waits for {reason}")),
-    );
+    if let Some(reason) = &stage.waits_for {
+        text += &format!("; waits for {reason}");
+    }
     text
 }
 
@@ -225,31 +213,27 @@ fn describe_nodes(status: &FleetOverview, max: usize, now: SystemTime, lines: &m
         listed = listed.min(max).min(others + MAX_DISCONNECTED);
     }
     let rows = nodes[..listed].iter().map(|(_, node)| {
-        let state = match (
-            node.verdict.state,
-            node.assigned.map(|assigned| assigned.role),
-        ) {
+        // `Latest` only means that the node has what it was sent. Its role tells whether that is the model.
+        let role = node.assigned.map(|assigned| assigned.role);
+        let state = match (node.verdict.state, role) {
             (NodeState::Latest, Some(NodeRole::Canary)) => "canary",
             (NodeState::Latest, Some(NodeRole::Waiting)) => "waiting",
             (NodeState::Latest, Some(NodeRole::RolledBack)) => "rolled back",
             _ if node.left_behind => "left behind",
             (state, _) => state_name(state),
         };
+        let group = node.description.group.as_deref().unwrap_or_default();
         let has = || Some(format!("has {}", node.assigned?.configuration));
         [
             node.id.to_string(),
-            node.description
-                .group
-                .as_deref()
-                .unwrap_or_default()
-                .to_owned(),
+            group.to_owned(),
             state.to_owned(),
             age(node.verdict.since, now),
             node.verdict.reason.clone().or_else(has).unwrap_or_default(),
         ]
     });
     lines.table(["NODE", "GROUP", "STATE", "FOR", "REASON"], rows);
-    lines.omitted((nodes.len() - listed) as u64, "node");
+    lines.omitted(nodes.len() - listed, "node");
 }
 
 fn state_name(state: NodeState) -> &'static str {
@@ -301,26 +285,25 @@ fn describe_types(types: &[TypeVerdictJson], now: SystemTime, lines: &mut Lines)
 
 fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
     let groups = &problem.groups[..problem.groups.len().min(3)];
-    let more = problem.group_count.saturating_sub(groups.len()) as u64;
+    let more = problem.group_count.saturating_sub(groups.len());
     let mut title = if problem.warning { "Warning: " } else { "" }.to_owned() + &problem.title;
     title.extend(problem.source.iter().map(|source| format!(" ({source})")));
     if !groups.is_empty() {
         title.push_str(&format!(" in {}", groups.join(", ")));
     }
     if more > 0 {
-        title.push_str(&format!(" and {}", count(more, "more group")));
+        title.push_str(&format!(" and {}", counted(more, "more group")));
     }
-    title.extend(
-        problem
-            .replica
-            .iter()
-            .map(|replica| format!(" on {replica}")),
-    );
+    if let Some(replica) = &problem.replica {
+        title += &format!(" on {replica}");
+    }
     lines.gap();
+    // Without the publication that emptied a cluster, the problem can be older than `since`.
     let may_be_older = problem.cause == "no_endpoints" && problem.publication.is_none();
     let bound = if may_be_older { "at least " } else { "" };
     let duration = age(problem.since, now);
     lines.add(format_args!("{title}, for {bound}{duration}"));
+    // `reason` is that of the first group, so it needs a name if the others have their own.
     match groups {
         [first, _, ..] if !problem.other_reasons.is_empty() => {
             lines.add(format_args!("  {first}: {}", problem.reason));
@@ -334,23 +317,25 @@ fn describe_problem(problem: &ProblemJson, now: SystemTime, lines: &mut Lines) {
         let separator = if other.name.is_empty() { "" } else { ": " };
         lines.add(format_args!("  {}{separator}{}", other.name, other.reason));
     }
+    describe_frozen(problem, lines);
+    lines.add(format_args!("  {}", problem.next_step));
+}
+
+/// States which endpoints and secrets no longer follow the source, if any.
+fn describe_frozen(problem: &ProblemJson, lines: &mut Lines) {
+    let count = problem.withheld_count;
     if problem.frozen == Some(true) && problem.reason.contains(ONLY_CERTIFICATES_PASS) {
         lines.add("  Endpoints and trust bundles are frozen too.");
     } else if problem.frozen == Some(true) {
         lines.add("  Endpoints and secrets are frozen too.");
-    } else if problem.withheld_count > 0 {
-        let count = problem.withheld_count;
+    } else if count > 0 {
         let names = problem.withheld.join(", ");
-        let more = if count > problem.withheld.len() {
-            ", …"
-        } else {
-            ""
-        };
+        let is_cut = count > problem.withheld.len();
+        let more = if is_cut { ", …" } else { "" };
         lines.add(format_args!(
             "  Endpoints and secrets follow the source, except for {count} ({names}{more})."
         ));
     }
-    lines.add(format_args!("  {}", problem.next_step));
 }
 
 /// The command line of a remedy, if it is safe to paste.

@@ -17,6 +17,7 @@ use portolan::admin::Token;
 use portolan::translator::internal::with_causes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
 use self::clock::RemoteClock;
@@ -101,6 +102,7 @@ impl Remote {
                 .rsplit_once(':')
                 .is_some_and(|(_, port)| !port.ends_with(']'));
             matches!(uri.scheme_str(), Some("http" | "https"))
+                // `Uri` accepts an invalid port, and then reports none.
                 && has_port == uri.port().is_some()
                 && !base.contains(['@', '?', '#'])
         };
@@ -254,6 +256,12 @@ impl Remote {
         let body = to_bytes(Body::new(body), MAX_BYTES).await?;
         Ok(Response::from_parts(head, body))
     }
+}
+
+/// The runtime of a command that only makes requests.
+pub(crate) fn runtime() -> Result<Runtime, String> {
+    let runtime = Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| format!("cannot start: {error}"))
 }
 
 pub(crate) fn typed<T: DeserializeOwned>(answer: &Value) -> Result<T, Failure> {

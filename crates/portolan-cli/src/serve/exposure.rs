@@ -40,10 +40,7 @@ impl Exposure {
 
     /// Fails if one of these scopes, which have secrets, is exposed.
     pub(super) fn check_all(self, with_secrets: &BTreeSet<Scope>) -> Result<(), String> {
-        for scope in with_secrets {
-            self.check(scope)?;
-        }
-        Ok(())
+        with_secrets.iter().try_for_each(|scope| self.check(scope))
     }
 
     /// Fails if the files that a group receives have exposed secrets.

@@ -97,17 +97,11 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Printer {
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let mut fields = Fields::default();
-        for span in context
-            .event_scope(event)
-            .into_iter()
-            .flat_map(|scope| scope.from_root())
-        {
-            fields.0.extend(
-                span.extensions()
-                    .get::<Fields>()
-                    .into_iter()
-                    .flat_map(|own| own.0.clone()),
-            );
+        let scope = context.event_scope(event).into_iter();
+        for span in scope.flat_map(|scope| scope.from_root()) {
+            if let Some(Fields(own)) = span.extensions().get() {
+                fields.0.extend(own.clone());
+            }
         }
         event.record(&mut fields);
         let time = humantime::format_rfc3339_micros(SystemTime::now());

@@ -16,11 +16,12 @@ use portolan::core::{Name, Resource, Snapshot, TypeUrl, Version};
 use portolan::translator::internal::Protection;
 
 use super::folder_groups::FolderGroups;
-use crate::folders::{Folders, GroupVerdict, Scope};
+use crate::folders::{Folders, Group, GroupVerdict, Scope};
 
 /// The protected resources for one state of the directory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Protected {
+    /// An entry for each group and each vanished folder. `None` protects nothing.
     by_scope: BTreeMap<Scope, Option<Arc<Kept>>>,
     /// The own resources of each folder when it was last served, also of vanished ones that are in use. Before a folder is
     /// first served, all stored resources of its group count as its own.
@@ -60,36 +61,15 @@ impl Protected {
         next.served.retain(|name, _| groups.is_known(name));
         for (folder, group) in folders.groups() {
             let scope = folder.map(str::to_owned);
-            if let Some(name) = scope
-                .clone()
-                .filter(|_| group.verdict() == GroupVerdict::Served)
-            {
-                next.served.insert(name, group.own().clone());
+            if let (Some(name), GroupVerdict::Served) = (folder, group.verdict()) {
+                next.served.insert(name.to_owned(), group.own().clone());
             }
             let is_unread =
                 has_store && (group.has_unread_file() || folders.shared().has_unread_file());
-            let kept = if is_unread {
-                let (mut known, stored) = match self.by_scope.get(&scope).and_then(Option::as_deref)
-                {
-                    Some(Kept::Stored { known, stored, .. }) => (known.clone(), stored.clone()),
-                    _ => (
-                        HashMap::new(),
-                        folder.and_then(|folder| self.served.get(folder)).cloned(),
-                    ),
-                };
-                for resource in group.snapshot().sets().flat_map(|(_, set)| set.iter()) {
-                    known
-                        .entry(key(resource))
-                        .or_insert_with(|| resource.version().clone());
-                }
-                let own =
-                    (folder.is_some() && group.has_unread_file()).then(|| group.own().clone());
-                Some(Arc::new(Kept::Stored { known, own, stored }))
-            } else {
-                None
-            };
+            let kept = is_unread.then(|| Arc::new(self.with_unread_file(&scope, group)));
             next.by_scope.insert(scope, kept);
         }
+        // The folders without an entry have vanished. A resource that the shared files have too is not lost with them.
         for (name, own) in &mut next.served {
             let kept = || {
                 if let Some(shared) = folders.shared().last_served() {
@@ -100,6 +80,22 @@ impl Protected {
             next.by_scope.entry(Some(name.clone())).or_insert_with(kept);
         }
         next
+    }
+
+    /// The protection of a group while one of its files, or a shared one, has had no value since the start.
+    fn with_unread_file(&self, scope: &Scope, group: &Group) -> Kept {
+        let served = scope.as_ref().and_then(|folder| self.served.get(folder));
+        let (mut known, stored) = match self.by_scope.get(scope).and_then(Option::as_deref) {
+            Some(Kept::Stored { known, stored, .. }) => (known.clone(), stored.clone()),
+            _ => (HashMap::new(), served.cloned()),
+        };
+        for resource in group.snapshot().sets().flat_map(|(_, set)| set.iter()) {
+            known
+                .entry(key(resource))
+                .or_insert_with(|| resource.version().clone());
+        }
+        let own = (scope.is_some() && group.has_unread_file()).then(|| group.own().clone());
+        Kept::Stored { known, own, stored }
     }
 
     pub(super) fn has_vanished(&self, folder: &str) -> bool {
@@ -187,14 +183,17 @@ impl Protection for Translated {
             (Some(Kept::Folder(own)), Some(_)) => {
                 version_in(own).as_ref() == Some(published.version())
             }
+            // A resource that no other file has had can only come from the blank one.
             (Some(Kept::Stored { known, .. }), None) => !known.contains_key(&key(published)),
             (Some(Kept::Stored { known, own, stored }), Some(next)) => {
                 let first = known.get(&key(next));
                 // A stored version that no other file has had stays protected when the shared resource changes.
                 let is_unexplained = first != Some(published.version())
                     && stored.as_ref().is_some_and(|stored| has(stored, published));
-                own.as_ref().is_some_and(|own| version_in(own).is_none())
-                    && (is_unexplained || first == Some(next.version()))
+                // If the folder's other files lack the resource, `next` is the shared one, which the blank file may have replaced.
+                // While that has its first version, no edit explains the change.
+                let is_shared = own.as_ref().is_some_and(|own| version_in(own).is_none());
+                is_shared && (is_unexplained || first == Some(next.version()))
             }
         }
     }

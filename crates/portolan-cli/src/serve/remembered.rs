@@ -65,13 +65,8 @@ impl RememberedFolders {
     /// A vanished folder is forgotten when its group has none of its resources.
     fn current(&self, protected: &Protected) -> BTreeSet<String> {
         let is_in_use = |name: &String| {
-            let model = if self.names.contains(name) {
-                Some(self.model(name))
-            } else {
-                None
-            };
-            let model = model.flatten();
-            model.is_some_and(|model| protected.has_own_resource(name, &model))
+            let has_own = |model| protected.has_own_resource(name, &model);
+            self.names.contains(name) && self.model(name).is_some_and(has_own)
         };
         let names = protected.folders();
         let names = names.filter(|name| !protected.has_vanished(name) || is_in_use(name));

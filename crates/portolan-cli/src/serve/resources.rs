@@ -55,6 +55,7 @@ impl Resources {
         translated.select(&self.protected, group);
         let offer = match self.offer_of_folder(group) {
             Some(offer) => offer,
+            // The empty snapshot is a deletion, which the guard judges.
             None if self.deleted.contains(group) => return Ok(()),
             None => {
                 self.warn_of_unmatched(group);
@@ -130,6 +131,7 @@ impl Resources {
         ));
     }
 
+    /// Whether the model needs no publication after `other`. Denied resources are not compared, so they always count as changed.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let is_same = |one: &Offer, other: &Offer| match (one, other) {
             (Ok(one), Ok(other)) => one.id() == other.id(),

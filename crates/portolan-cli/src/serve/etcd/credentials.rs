@@ -64,6 +64,7 @@ impl Credentials {
                 }
             }
             if let Some(client) = &mut tls.client {
+                // This needs no test for a stream: `read_identity` reads each file twice, so a stream never works.
                 match read_identity(&client.cert_file, &client.key_file) {
                     Ok(identity) => client.identity = identity,
                     Err(problem) => problems.push(problem),
@@ -74,6 +75,7 @@ impl Credentials {
             && !is_stream(&login.file)
         {
             match read_password(&login.file) {
+                // A file is also empty while a program writes it.
                 Ok(password) if password.is_empty() && !login.password.is_empty() => {
                     let file = login.file.display();
                     problems.push(format!("--etcd-password-file {file}: the file is empty"));
