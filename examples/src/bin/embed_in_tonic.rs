@@ -30,7 +30,7 @@ async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt::init();
     let gateway = Gateway("0.0.0.0:10000".parse()?);
     let plane = ControlPlane::builder(NodeCluster::default(), gateway).start();
-    // With a registered group, `publish` checks the model even before a proxy connects.
+    // Makes `publish` check the group "edge" even before one of its proxies connects.
     plane.publisher().serve_group(&"edge".to_owned());
     // Publish again whenever your data changes.
     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
@@ -41,7 +41,7 @@ async fn main() -> Result<(), BoxError> {
         .http2_keepalive_interval(Some(Duration::from_secs(30))) // detects frozen proxies
         .initial_connection_window_size(8 * 1024 * 1024) // absorbs bursts of requests
         .add_service(xds.ads()) // and your own services
-        .add_service(xds.health()) // for probes, unless you have one
+        .add_service(xds.health()) // omit this if you have a gRPC health service
         .serve_with_incoming_shutdown(Incoming::bind("127.0.0.1:18000")?, shutdown)
         .await?;
     Ok(())

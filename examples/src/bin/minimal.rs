@@ -22,7 +22,7 @@ fn translate(web: &Web, _group: &String, out: &mut SnapshotBuilder) -> Result<()
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt::init();
     let plane = ControlPlane::builder(NodeCluster::default(), translate).start();
-    // With a registered group, `publish` checks the model even before a proxy connects.
+    // Makes `publish` check the group "edge" even before one of its proxies connects.
     plane.publisher().serve_group(&"edge".to_owned());
     // Call `publish` again whenever the model changes.
     plane.publish(Web(vec!["127.0.0.1:9001".parse()?])).await?;
