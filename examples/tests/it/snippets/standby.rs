@@ -10,7 +10,7 @@ async fn follow_election(xds: &XdsServer, is_leader: impl Fn() -> bool) {
         let leads = is_leader();
         xds.set_ready(leads);
         if !leads {
-            // A stream that is just opening can escape one call, so each round repeats it.
+            // `close_streams` can miss a stream that is just opening, so the loop repeats it.
             xds.close_streams(&StreamError::unavailable("not the leader"), |_| true);
         }
         sleep(Duration::from_millis(200)).await;
