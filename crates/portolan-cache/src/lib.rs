@@ -64,7 +64,6 @@ mod history;
 mod linear_cache;
 mod mux_cache;
 mod on_demand_cache;
-mod sleepers;
 mod snapshot_cache;
 mod subscription;
 #[cfg(test)]

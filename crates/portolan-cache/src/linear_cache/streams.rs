@@ -1,4 +1,4 @@
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
@@ -10,7 +10,6 @@ use portolan_core::{Generation, Name, Publication, Resource, ResourceSet, ViewId
 use super::watched_names::Watched;
 use crate::contain::WAKER;
 use crate::head::Head;
-use crate::sleepers::Sleepers;
 use crate::wake_queue::Audience;
 
 /// Maximum number of changed names for which the streams with a subscription are looked up. A larger publication wakes
@@ -339,5 +338,38 @@ impl Kind {
             Self::Behind => Self::Watching,
             Self::Watching => Self::Broad,
         }
+    }
+}
+
+/// The streams that were not woken since they last loaded, ordered by the generation at that time. Other streams were
+/// woken and will load.
+#[derive(Debug, Default)]
+pub(crate) struct Sleepers(BTreeMap<(Generation, ViewId), Arc<Waker>>);
+
+impl Sleepers {
+    pub(crate) fn insert(&mut self, key: (Generation, ViewId), waker: Arc<Waker>) {
+        self.0.insert(key, waker);
+    }
+
+    pub(crate) fn remove(&mut self, key: (Generation, ViewId)) -> Option<Arc<Waker>> {
+        self.0.remove(&key)
+    }
+
+    /// Whether a stream last loaded before `generation`.
+    pub(crate) fn has_before(&self, generation: Generation) -> bool {
+        let first = self.0.first_key_value();
+        first.is_some_and(|(&(seen, _), _)| seen < generation)
+    }
+
+    /// Removes the stream with the oldest load, if this was before `generation`.
+    pub(crate) fn pop_before(&mut self, generation: Generation) -> Option<Arc<Waker>> {
+        let first = self.0.first_entry();
+        let first = first.filter(|entry| entry.key().0 < generation)?;
+        Some(first.remove())
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 }

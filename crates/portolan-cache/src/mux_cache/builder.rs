@@ -4,11 +4,11 @@ use portolan_core::{Node, Peer, Source, TypeUrl};
 
 use super::MuxCache;
 use super::clashes::{ClashObserver, Clashes};
+use super::merged::Unions;
 use super::part_queue::PartQueue;
 use super::plan::{Chosen, PartId, Plan};
 use super::shared::Shared;
 use super::table::{Parts, Table};
-use super::unions::Unions;
 
 /// Builds a [`MuxCache`] from its parts, with routes that assign types to parts.
 ///

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use portolan_core::{Coverage, ResourceSet, Snapshot, SnapshotBuilder, TypeUrl, Version};
 
 use super::clashes::ClashSet;
-use super::merged::Merged;
+use super::merged::{Merged, Unions};
 use super::table::Table;
-use super::unions::Unions;
 
 /// A snapshot that combines the parts. Streams that see the same values of the parts share it.
 #[derive(Debug)]

@@ -1,11 +1,12 @@
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
 
-use portolan_core::internal::ValueId;
-use portolan_core::{Name, Resource, ResourceSet};
+use portolan_core::internal::{ValueId, lock};
+use portolan_core::{Name, Resource, ResourceSet, TypeUrl};
 
 use super::clashes::{ClashSet, Sides};
 use super::memo::Memo;
+use super::table::Parts;
 
 /// Number of merged sets that a union keeps if no stream uses them.
 const KEPT: usize = 4;
@@ -169,4 +170,20 @@ fn sides(held: &[(&Resource, usize)]) -> Option<Sides> {
         served: *served,
         hidden: *hidden,
     })
+}
+
+/// The unions of a cache, by type and parts. There is one for each declared union. If several parts serve all other
+/// types, there is also one for each type that they contain.
+#[derive(Debug, Default)]
+pub(super) struct Unions(Mutex<HashMap<(TypeUrl, Parts), Arc<Union>>>);
+
+impl Unions {
+    pub(super) fn get(&self, type_url: &TypeUrl, parts: &[usize]) -> Arc<Union> {
+        let key = (type_url.clone(), Parts::from(parts));
+        let mut unions = lock(&self.0);
+        let union = unions
+            .entry(key)
+            .or_insert_with(|| Arc::new(Union::of(parts)));
+        Arc::clone(union)
+    }
 }

@@ -12,7 +12,6 @@ mod shared;
 mod table;
 #[cfg(test)]
 mod tests;
-mod unions;
 mod view;
 
 use std::fmt;

@@ -3,9 +3,9 @@ use std::sync::Arc;
 use portolan_core::Source;
 
 use super::clashes::Clashes;
+use super::merged::Unions;
 use super::part_queue::PartQueue;
 use super::plan::Plan;
-use super::unions::Unions;
 
 /// The state that all streams of a cache share.
 #[derive(Debug)]

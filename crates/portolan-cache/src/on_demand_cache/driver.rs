@@ -13,9 +13,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use portolan_core::GroupKey;
 use portolan_core::internal::panic_message;
 
-use super::resolution::{RequestedName, Resolution};
+use super::resolution::{RequestedName, Resolution, Step, Ticket};
 use super::resolutions::Resolutions;
-use super::step::{Step, Ticket};
 use crate::contain::RESOLVER;
 
 /// Number of rounds after which other tasks can run. A client can cause very many steps at once.

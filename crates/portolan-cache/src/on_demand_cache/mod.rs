@@ -12,7 +12,6 @@ mod queue;
 mod reader;
 mod resolution;
 mod resolutions;
-mod step;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -23,7 +22,6 @@ pub use self::cache::OnDemandCache;
 pub use self::driver::{Clock, Resolver};
 pub use self::limits::OnDemandLimits;
 pub use self::reader::OnDemandCacheReader;
-pub use self::resolution::{Keep, RequestedName, Resolution};
+pub use self::resolution::{Keep, RequestedName, Resolution, Step, Ticket};
 pub use self::resolutions::Resolutions;
-pub use self::step::{Step, Ticket};
 pub use self::writer::OnDemandCacheWriter;

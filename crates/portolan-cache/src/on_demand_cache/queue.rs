@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use super::step::Ticket;
+use super::resolution::Ticket;
 
 /// Tickets without duplicates, ordered by round and then by insertion. Removing a ticket costs O(log n), because a closing
 /// stream removes all its names at once while others wait for the lock.

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use portolan_core::GroupKey;
 
-use super::resolution::Resolution;
-use super::step::{Step, Ticket};
+use super::resolution::{Resolution, Step, Ticket};
 use super::store::OnDemandStore;
 
 /// The names of an [`OnDemandCache`](super::OnDemandCache) that have to be resolved. No name is resolved until you call

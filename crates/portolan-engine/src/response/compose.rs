@@ -1,6 +1,6 @@
 use portolan_core::{ResourceSet, Selection};
 
-use super::{Outcome, Payload, ResponseContext, full_state, partial, resource_errors};
+use super::{Outcome, Payload, ResponseContext, full_state, partial, report_missing};
 use crate::Reason;
 use crate::client::TypeState;
 
@@ -18,7 +18,7 @@ pub(super) fn compose(
         outcome.payload = Some(Payload::new(Reason::Refresh, Selection::none()));
     }
     if let Some(payload) = &mut outcome.payload {
-        resource_errors::report_missing(payload, state);
+        report_missing(payload, state);
     }
     outcome
 }

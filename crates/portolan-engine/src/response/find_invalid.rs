@@ -8,7 +8,7 @@ use portolan_core::{Name, Resource, ResourceSet, Selection};
 use super::resend_members::Attempt;
 use super::sotw_secrets::complete;
 use super::turn::Turn;
-use super::{Payload, reports_removals, resource_errors};
+use super::{Payload, report_missing, reports_removals};
 use crate::client::{Client, ResponseNames, TypeState};
 use crate::message::Response;
 use crate::{Reason, Variant};
@@ -30,7 +30,7 @@ fn payload(state: &TypeState, set: &ResourceSet, names: &[Name], reason: Reason)
         removed,
         ..Payload::new(reason, Selection::of(resources))
     };
-    resource_errors::report_missing(&mut payload, state);
+    report_missing(&mut payload, state);
     payload
 }
 

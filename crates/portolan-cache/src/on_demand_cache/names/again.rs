@@ -11,8 +11,7 @@ use portolan_core::GroupKey;
 use super::results::Moment;
 use super::{Key, Names, Stage};
 use crate::on_demand_cache::queue::Queue;
-use crate::on_demand_cache::resolution::RequestedName;
-use crate::on_demand_cache::step::Ticket;
+use crate::on_demand_cache::resolution::{RequestedName, Ticket};
 
 /// The names whose results may differ from their source.
 #[derive(Debug, Default)]

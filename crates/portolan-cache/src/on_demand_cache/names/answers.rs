@@ -4,8 +4,7 @@ use portolan_core::{GroupKey, Resource, ResourceFailure};
 
 use super::results::{Moment, failed, is_transient};
 use super::{Key, Names, Stage};
-use crate::on_demand_cache::resolution::{Found, Keep, RequestedName, Resolution};
-use crate::on_demand_cache::step::{Step, Ticket};
+use crate::on_demand_cache::resolution::{Found, Keep, RequestedName, Resolution, Step, Ticket};
 
 const WRONG_RESOURCE: &str = "the resource has neither the requested name nor this alias";
 

@@ -52,8 +52,7 @@ use self::results::{Effects, Moment, Results};
 use super::failures::Failures;
 use super::limits::OnDemandLimits;
 use super::queue::Queue;
-use super::resolution::RequestedName;
-use super::step::{Step, Ticket};
+use super::resolution::{RequestedName, Step, Ticket};
 
 /// All names of a request have their timers at the same moment. After this many, the deadline is still due.
 const TIMERS_AT_ONCE: usize = 64;

@@ -12,8 +12,7 @@ use portolan_core::{
 
 use super::limits::OnDemandLimits;
 use super::names::Names;
-use super::resolution::{RequestedName, Resolution};
-use super::step::{Step, Ticket};
+use super::resolution::{RequestedName, Resolution, Step, Ticket};
 use crate::SnapshotCacheWriter;
 use crate::contain::WAKER;
 

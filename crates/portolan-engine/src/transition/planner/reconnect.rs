@@ -10,7 +10,7 @@ use crate::transition::client_state::ClientState;
 use crate::transition::context::{Context, cluster_type, clusters_of, is_cluster, may_refer};
 use crate::transition::reconnect::clocks::{Clocks, PreviousClocks};
 use crate::transition::reconnect::cluster_stream::ClusterStream;
-use crate::transition::reconnect::initial_versions::InitialVersions;
+use crate::transition::reconnect::resumed_resources::InitialVersions;
 use crate::transition::reconnect::routes_first::RoutesFirst;
 
 impl Planner {

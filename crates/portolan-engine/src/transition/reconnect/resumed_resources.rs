@@ -9,16 +9,30 @@
 //! - A delta Envoy does not list the valid clusters of a NACKed response (`DeltaSubscriptionState::handleGoodResponse`). While the
 //!   removal of such a cluster is delayed, the server re-sends it alone, so that Envoy ACKs it and a later stream can remove it.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::OnceCell;
 
 use portolan_core::{Name, Resource, ResourceSet, ResourceSetEdit, TypeUrl, View};
 
-use super::initial_versions::InitialVersions;
 use super::other_replica::with_delayed_removals;
 use crate::response::version;
 use crate::transition::client_state::ClientState;
 use crate::transition::context::{Context, is_cluster};
+
+/// The client's resources from an earlier stream, according to its first request for a type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum InitialVersions {
+    Nothing,
+    /// Delta: `initial_resource_versions`, which are stored with the delivered resources.
+    Versions,
+    /// SotW: `version_info`, the version of the last set that the client ACKed.
+    Version(String),
+    /// SotW: the client NACKed the response with this version, and applied all but these resources.
+    Applied(String, Vec<Name>),
+    /// The server cannot determine the resources.
+    Unknown,
+}
 
 /// By how many names a client may exceed the largest known set. Each unknown name costs a hash, and several lookups in each
 /// turn of a transition, and a client can invent names.
