@@ -6,10 +6,8 @@ use portolan_core::{Node, Peer, ResourceType, Source};
 use portolan_engine::internal::Claims;
 use portolan_engine::{ClientFeatures, Limits, SessionConfig, Transitions, Variant};
 
-use crate::client_features::FeaturesOf;
-use crate::config::Config;
+use crate::config::{Config, UserFn};
 use crate::peer::PeerExtractor;
-use crate::transitions_for::TransitionsFor;
 use crate::{Admission, Callbacks, XdsServer};
 
 /// Configures an [`XdsServer`]: its callbacks, its admission check and its limits. Each setting has a default.
@@ -70,7 +68,7 @@ impl XdsServerBuilder {
         mut self,
         are_shared: impl Fn(&Node) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.config.shared_secrets = Some(crate::config::SharedSecrets(Box::new(are_shared)));
+        self.config.shared_secrets = Some(UserFn(Box::new(are_shared)));
         self
     }
 
@@ -121,7 +119,7 @@ impl XdsServerBuilder {
         mut self,
         choose: impl Fn(&Node, &Peer) -> Option<Transitions> + Send + Sync + 'static,
     ) -> Self {
-        self.config.transitions = TransitionsFor::new(choose);
+        self.config.transitions = UserFn(Box::new(choose));
         self
     }
 
@@ -150,7 +148,7 @@ impl XdsServerBuilder {
         mut self,
         of: impl Fn(&Node) -> ClientFeatures + Send + Sync + 'static,
     ) -> Self {
-        self.config.features = FeaturesOf::new(of);
+        self.config.features = UserFn(Box::new(of));
         self
     }
 

@@ -2,16 +2,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use portolan_core::Node;
-use portolan_engine::Variant;
+use portolan_core::{Node, Peer};
 use portolan_engine::internal::Claims;
+use portolan_engine::{ClientFeatures, SessionConfig, Transitions, Variant};
 
 use crate::callbacks::Observers;
-use crate::client_features::FeaturesOf;
 use crate::limits::admission::BoxedAdmission;
 use crate::limits::start_queue::StartLimits;
 use crate::peer::PeerExtractor;
-use crate::transitions_for::TransitionsFor;
 
 /// The settings of a server, except for its source and its sessions.
 #[derive(Debug)]
@@ -19,10 +17,10 @@ pub(crate) struct Config {
     pub(crate) observers: Observers,
     pub(crate) admission: Option<Arc<dyn BoxedAdmission>>,
     pub(crate) admission_per_request: bool,
-    pub(crate) shared_secrets: Option<SharedSecrets>,
+    pub(crate) shared_secrets: Option<UserFn<SharedSecrets>>,
     pub(crate) peer: PeerExtractor,
-    pub(crate) features: FeaturesOf,
-    pub(crate) transitions: TransitionsFor,
+    pub(crate) features: UserFn<FeaturesOf>,
+    pub(crate) transitions: UserFn<TransitionsFor>,
     pub(crate) control_plane: Box<str>,
     pub(crate) disabled: Option<Variant>,
     pub(crate) node_required: bool,
@@ -40,11 +38,41 @@ pub(crate) struct Config {
 }
 
 /// Whether each client with a certificate may read the secrets of a node.
-pub(crate) struct SharedSecrets(pub(crate) Box<dyn Fn(&Node) -> bool + Send + Sync>);
+type SharedSecrets = dyn Fn(&Node) -> bool + Send + Sync;
+type FeaturesOf = dyn Fn(&Node) -> ClientFeatures + Send + Sync;
+/// Overrides the transitions of a client. `None` stands for the server's setting.
+type TransitionsFor = dyn Fn(&Node, &Peer) -> Option<Transitions> + Send + Sync;
 
-impl std::fmt::Debug for SharedSecrets {
+/// A function of the user. It runs in the task of a stream, which catches a panic and closes that stream.
+pub(crate) struct UserFn<F: ?Sized>(pub(crate) Box<F>);
+
+impl UserFn<FeaturesOf> {
+    pub(crate) fn node(&self, node: &Node) -> ClientFeatures {
+        (self.0)(node)
+    }
+}
+
+impl UserFn<TransitionsFor> {
+    /// The configuration for a new stream's session. Clients without an override share `config`.
+    pub(crate) fn session(
+        &self,
+        config: &Arc<SessionConfig>,
+        node: &Node,
+        peer: &Peer,
+    ) -> Arc<SessionConfig> {
+        match (self.0)(node, peer) {
+            Some(chosen) if chosen != *config.transitions() => {
+                let config = SessionConfig::clone(config);
+                Arc::new(config.with_transitions(chosen))
+            }
+            _ => Arc::clone(config),
+        }
+    }
+}
+
+impl<F: ?Sized> std::fmt::Debug for UserFn<F> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SharedSecrets")
+        f.write_str("UserFn")
     }
 }
 
@@ -56,8 +84,8 @@ impl Default for Config {
             admission_per_request: false,
             shared_secrets: None,
             peer: PeerExtractor::default(),
-            features: FeaturesOf::default(),
-            transitions: TransitionsFor::default(),
+            features: UserFn(Box::new(ClientFeatures::of)),
+            transitions: UserFn(Box::new(|_, _| None)),
             control_plane: Box::default(),
             disabled: None,
             node_required: true,

@@ -20,7 +20,7 @@ use crate::wake_queue::Audience;
 /// Maximum number of names that are added or removed under one lock.
 const SLICE: usize = 64;
 
-/// A publication with more changed resources than this, and than the group has narrow streams, wakes all streams.
+/// A publication with more changed resources than this, and than the group has [narrow](StreamTable) streams, wakes all streams.
 const MAX_NAMED: usize = 1_024;
 
 /// A node group with its publication and streams.
@@ -160,17 +160,16 @@ impl<K: GroupKey> Group<K> {
         let GroupState {
             head, publications, ..
         } = &mut *state;
-        let dropped = match head.publication() {
-            Some(next) => (publications.add(next), None),
-            None => ([None, None], Some(publications.cleared())),
-        };
+        // The replaced publications are only kept to drop them after the lock.
+        let evicted = head.publication().map(|next| publications.add(next));
+        let cleared = head.publication().is_none().then(|| publications.cleared());
         let unused = state.note_change(&old, &changes);
         // The sinks learn from the announcer that a publication affects no stream.
         let has_news = state.table.narrow_len() > 0 && old.last() != state.head.last();
         let enqueue = !state.queued && (has_news || state.has_outdated());
         state.queued |= enqueue;
         drop(state);
-        drop((old, dropped, unused));
+        drop((old, evicted, cleared, unused));
         Some(enqueue)
     }
 

@@ -150,6 +150,7 @@ impl<'a> NackText<'a> {
             ));
         }
 
+        // Listeners are on separate lines, whose breaks may be escaped.
         let separator = match self.head {
             ENVOY_CLUSTERS => ", ",
             _ if self.list.contains('\n') => "\n",
@@ -165,6 +166,7 @@ impl<'a> NackText<'a> {
             let Some((text, _)) = own[at + separator.len()..].split_once(": ") else {
                 break;
             };
+            // A separator before the end of `start` is part of the name.
             if at >= start.len() && (!text.contains(' ') || is_name(text)) {
                 own = &own[..at];
                 break;

@@ -97,6 +97,7 @@ impl NodeStreams {
         }
 
         let has_losses = self.lost.contains_key(&key);
+        // A node that has only ADS is simply gone: no other stream could ACK in its place.
         let uses_only_ads = *kind == StreamKind::Aggregated && !has_other_streams && !has_losses;
         let has_room = has_losses || self.lost.len() < MAX_NODES;
         if is_needed && !uses_only_ads && has_room {

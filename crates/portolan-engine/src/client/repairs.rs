@@ -102,6 +102,7 @@ impl Client {
             }
             return unaccepted.take_if(|name| sent.get(name).is_some());
         };
+        // Only a complete list of the rejected clusters proves that the client has accepted the others.
         let message = String::from_utf8_lossy(error.original());
         let text = NackText::read(&message);
         unaccepted
@@ -190,7 +191,8 @@ impl TypeState {
             changes.names().any(gives_up_domain)
         });
         let rivals = rivals.into_iter().collect();
-        self.nacked.suspects.queue_again(rivals, false);
+        let has_changed = false;
+        self.nacked.suspects.queue_again(rivals, has_changed);
     }
 
     /// A correction is due when the client has answered all earlier responses. Envoy withholds its NACK of clusters while one warms.

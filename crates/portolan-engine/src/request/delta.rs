@@ -12,6 +12,7 @@ use crate::subscription::update::{SubscriptionUpdate, text};
 use crate::transition::InitialVersions;
 use crate::{ClientFeatures, ProtocolError};
 
+/// Reads the ACK or NACK, then the change of the subscription, and then notes the replies that it needs.
 pub(super) fn handle(
     client: &mut Client,
     request: DeltaRequest,
@@ -34,6 +35,7 @@ pub(super) fn handle(
     let had_wildcard = state.subscription.is_wildcard();
     let subscribe = &request.subscribe;
     let unsubscribe = &request.unsubscribe;
+    // `start_with_all` is only a faster way to the result of `apply_delta`.
     let change = if is_first
         && unsubscribe.is_empty()
         && let Some(all) = state.start_with_all(subscribe, published)
@@ -131,6 +133,7 @@ impl TypeState {
         features: ClientFeatures,
     ) -> Result<(), ProtocolError> {
         self.delivered = self.claimed_versions(versions, published, unacked)?;
+        // A full reply also has the resources whose claimed version is current.
         let trusts_none =
             matches!(early, EarlyNames::All) || unacked.is_some_and(UnackedResources::is_all);
         let reply = if versions.is_empty() || trusts_none {

@@ -60,13 +60,12 @@ impl Changes {
                 .removals()
                 .iter()
                 .any(|name| is_recovered_alias(state, set, name));
-        if !has_exceptions
-            && !has_new_pending
-            && !has_recovered_alias
-            && covers_all(subscription, &diff)
-        {
+        // The shared difference is exact only if the client has exactly the old set, and each entry applies to it.
+        let needs_own = has_exceptions || has_new_pending || has_recovered_alias;
+        if !needs_own && covers_all(subscription, &diff) {
             return Self::Shared(diff);
         }
+        // Both ways have the same result, so the shorter list is compared.
         let differing = diff.upserts().len() + diff.removals().len();
         if by_name && names.len() < differing {
             return own.by_name();

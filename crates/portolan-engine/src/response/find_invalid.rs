@@ -97,6 +97,7 @@ impl TypeState {
             if self.is_complete() {
                 complete(&mut payload, self, set);
                 if self.is_lacking(&payload) {
+                    // The client would NACK the group for the lacking resource, which says nothing about the group.
                     self.nacked.suspects.put_back(names);
                     return Some((Vec::new(), self.last_acked_alone(set)));
                 }
@@ -208,7 +209,7 @@ impl TypeState {
         }
         let rest = |selection: &Selection| {
             let rest = selection.iter().filter(|r| !suspects.has(r.name()));
-            Selection::of(rest.cloned().collect::<Vec<_>>())
+            Selection::of(rest.cloned())
         };
         payload.resources = rest(&payload.resources);
         payload.fresh = rest(&payload.fresh);

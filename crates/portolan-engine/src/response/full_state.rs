@@ -18,11 +18,13 @@ pub(super) fn compose(
     let has_changed = !changes.is_empty();
     let sends_changes = has_changed && !context.is_paced;
     let needs_reply = needs_reply(state, set);
+    // Each response carries all changes. A refresh therefore waits with paced ones, whereas a reply takes them along.
     let refreshes = replies.refresh() && (sends_changes || !has_changed);
     if !needs_reply && !refreshes && !sends_changes {
         return Outcome::new(None, !has_changed, &changes);
     }
     let is_first = replies.wildcard() || replies.is_initial();
+    // A difference that only consists of requested names is a reply.
     let is_requested = |name: &Name| state.has_reply_for(name);
     let is_change = !is_first && sends_changes && !changes.names().all(is_requested);
     let resources = state.subscription.select(set);
@@ -35,6 +37,7 @@ pub(super) fn compose(
     };
     Outcome::complete(Payload {
         fresh: fresh(state, &changes, &resources),
+        // A NACK of the first response concerns all its resources, and a later one only those that may be new to the client.
         names: if is_first {
             ResponseNames::Selected(resources.clone())
         } else {

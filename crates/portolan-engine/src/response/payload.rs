@@ -19,7 +19,8 @@ pub(crate) struct Payload {
     pub(crate) removed: Vec<Name>,
     /// The names that a NACK of the response concerns.
     pub(crate) names: ResponseNames,
-    /// The resources that are new or changed for the client.
+    /// The resources that may be new or changed for the client. Their references cause re-sends (`resend_endpoints` and others) and
+    /// expected requests. A surplus one costs such a re-send or wait, but a lacking one can leave a cluster or listener warming.
     pub(crate) fresh: Selection,
 }
 

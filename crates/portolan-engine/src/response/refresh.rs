@@ -27,6 +27,14 @@ enum Published<'a> {
     Unchanged(&'a Resource),
 }
 
+/// How a due TTL is extended.
+enum Extension<'a> {
+    Heartbeat(Duration),
+    Body(&'a Resource),
+    /// The body of a changed resource must not overtake its change, which brings a new TTL anyway.
+    Postponed,
+}
+
 impl Turn {
     /// The next refresh of TTLs or renewal of leases, after everything else of the turn.
     pub(super) fn send_refresh(&self, client: &mut Client, now: Duration) -> Option<Response> {
@@ -88,29 +96,32 @@ impl TypeState {
             };
             let accepts_heartbeat =
                 accepts_heartbeats && entry.accepts_heartbeat(now) && !self.awaits_answer(&name);
-            let (resource, ttl) = match self.published(set, &name, &entry) {
+            let extension = match self.published(set, &name, &entry) {
                 Published::No => continue,
-                Published::Changed => (None, Some(entry.ttl)),
-                Published::Unchanged(resource) => (Some(resource), resource.ttl()),
+                Published::Changed if accepts_heartbeat => Extension::Heartbeat(entry.ttl),
+                Published::Changed => Extension::Postponed,
+                Published::Unchanged(resource) => match resource.ttl() {
+                    Some(ttl) if accepts_heartbeat => Extension::Heartbeat(ttl),
+                    _ => Extension::Body(resource),
+                },
             };
-            let ttl = ttl.filter(|_| accepts_heartbeat);
-            let more = match (resource, ttl) {
-                (_, Some(_)) => name.len() + HEARTBEAT,
-                (Some(resource), None) => encoding.len(&Selection::of([resource.clone()])),
-                (None, None) => 0,
+            let more = match extension {
+                Extension::Heartbeat(_) => name.len() + HEARTBEAT,
+                Extension::Body(resource) => encoding.len(&Selection::of([resource.clone()])),
+                Extension::Postponed => 0,
             };
             if len > 0 && len + more > max {
                 self.ttls.put(&name, entry);
                 break;
             }
             len += more;
-            match (resource, ttl) {
-                (_, Some(ttl)) => {
+            match extension {
+                Extension::Heartbeat(ttl) => {
                     heartbeats.push(Heartbeat::new(name.clone(), entry.version.clone(), ttl));
                     kept.push((name, entry, Some(ttl)));
                 }
-                (Some(resource), None) => resources.push(resource.clone()),
-                (None, None) => kept.push((name, entry, None)),
+                Extension::Body(resource) => resources.push(resource.clone()),
+                Extension::Postponed => kept.push((name, entry, None)),
             }
         }
         for (name, entry, ttl) in kept {
@@ -131,6 +142,7 @@ impl TypeState {
         let mut due = Vec::new();
         while let Some((name, entry)) = self.ttls.pop(now) {
             let is_published = !matches!(self.published(set, &name, &entry), Published::No);
+            // A full-state response would repeat the NACKed resources. A complete one has their last ACKed versions instead.
             if is_published && (self.nacked.is_empty() || self.is_complete()) {
                 due.push((name, entry));
             }

@@ -35,11 +35,8 @@ impl Client {
         is_complete: bool,
     ) -> Vec<ConfigSourceResend> {
         let state = &self.types[at];
-        if state.delivered.base().is_none()
-            && state.delivered.is_empty()
-            && is_complete
-            && !self.has_per_source_type()
-        {
+        let is_first = state.delivered.base().is_none() && state.delivered.is_empty();
+        if is_first && is_complete && !self.has_per_source_type() {
             let unread = &mut self.config_source_resends.unread;
             if !unread.contains(state.url()) {
                 unread.reserve_exact(1);
@@ -88,6 +85,7 @@ impl Client {
                 self.config_source_resends_of(at, state.subscription.select(set).iter());
             let child = state.resource_type.resent_child();
             if let Some(endpoints) = child.and_then(|url| self.state(url)) {
+                // A resource follows the first endpoints of its clusters. If some were sent in the meantime, it is due at once.
                 for resend in &mut resends {
                     if resend.endpoints.iter().any(|name| endpoints.was_sent(name)) {
                         resend.endpoints.clear();
@@ -114,6 +112,7 @@ impl Client {
         };
         let endpoints = self.types[at].resource_type.resent_child();
         // Thousands of clusters may refer to one secret: each name and source is looked up once.
+        // The value is `None` if no re-send is needed, and otherwise has the endpoints that it follows.
         let mut found = BTreeMap::new();
         let mut previous = None;
         for parent in parents {
@@ -201,11 +200,9 @@ impl Client {
         let references = self.stream.config.references();
         let target = reference.target();
         let name = reference.name();
-        if self
-            .config_source_resends
-            .position(target, name, source)
-            .is_ok()
-        {
+        // The last turn has the reference already, but its re-send still waits for endpoints.
+        let resends = &self.config_source_resends;
+        if resends.position(target, name, source).is_ok() {
             return false;
         }
         if let Some(former) = self.in_last_turn(at, parent) {
@@ -235,6 +232,7 @@ impl Client {
     ) {
         if !self.config_source_resends.waiting.is_empty() && self.is_endpoints(at) {
             let is_due = |resend: &ConfigSourceResend| {
+                // Either list can be long, so the shorter one is read.
                 if resend.endpoints.len() < sent.len() {
                     return resend.endpoints.iter().any(|name| sent.get(name).is_some());
                 }

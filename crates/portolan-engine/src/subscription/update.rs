@@ -159,6 +159,7 @@ impl Subscription {
             unchanged => unchanged,
         });
         change.wildcard_requested = requested.star && !unsubscribed.star;
+        // In delta, only `*` itself ends the wildcard, so the client has not dropped it by accident.
         change.legacy_dropped = false;
         let mut added = self.names.insert_all(&requested.names);
         self.globs += added.iter().filter(|name| name.is_glob()).count();
@@ -174,6 +175,7 @@ impl Subscription {
             }
             self.globs -= usize::from(name.is_glob());
             self.spellings.forget(name);
+            // A name that this request both adds and removes is no change.
             if added.binary_search(name).is_err() {
                 change.removed.push(name.clone());
             }

@@ -23,7 +23,7 @@ use crate::{RemovalDelay, RemovalDelayEnd};
 /// The route configurations whose removal is delayed.
 #[derive(Debug, Default)]
 pub(super) struct DrainingRoutes {
-    /// Since when no listener refers to each of them. No inner map is empty.
+    /// Since when no listener refers to each of them, or `None` while one does. No inner map is empty.
     routes: BTreeMap<TypeUrl, BTreeMap<Name, Option<Duration>>>,
 }
 
@@ -67,6 +67,7 @@ impl DrainingRoutes {
     pub(super) fn draining_owner(&self, cx: &Context<'_>, (url, name): &Key) -> Option<Key> {
         let route_type = cx.route_type()?;
         let routes = self.routes.get(route_type)?;
+        // A discovered host is called `<route configuration>/<host>`, and the first part can contain slashes too.
         let mut owners = alloc::vec![name.as_str()];
         if url != route_type {
             owners = name.match_indices('/').map(|(at, _)| &name[..at]).collect();
@@ -240,13 +241,7 @@ fn has_or_will_request(
 
 /// Whether a referrer in the snapshot refers to a resource.
 fn is_referenced(cx: &Context<'_>, snapshot: &Snapshot, url: &TypeUrl, name: &Name) -> bool {
-    for resource_type in cx.config.types().iter() {
-        if cx.is_referrer(resource_type)
-            && let Some(set) = snapshot.set(resource_type.url())
-            && set.refers_to(cx.config.references(), url, name)
-        {
-            return true;
-        }
-    }
-    false
+    let referrers = cx.config.types().iter().filter(|of| cx.is_referrer(of));
+    let mut sets = referrers.filter_map(|of| snapshot.set(of.url()));
+    sets.any(|set| set.refers_to(cx.config.references(), url, name))
 }

@@ -107,6 +107,7 @@ struct HostSearch<'a> {
 }
 
 impl HostSearch<'_> {
+    /// Ends the wait of a host, lets it wait by itself, or else leaves its clusters to the shorter wait of its unit.
     fn decide(&self, host: &MovingHost, last_clock: Option<LongClock>, waits: &mut HostWaits) {
         let cx = self.cx;
         let clusters = self.candidates.new_clusters.of_host(self.resource, host);
@@ -123,6 +124,7 @@ impl HostSearch<'_> {
         let may_harm =
             clusters.hold_ready_move_for_endpoints(gaining) || self.leaves_failing_cluster(host);
         let may_wait_alone = !may_harm && self.has_run(host, last_clock.is_some());
+        // A running clock is kept even if the host now waits with its unit, so that no publication restarts it.
         if may_wait_alone || last_clock.is_some() {
             waits
                 .clocks

@@ -92,6 +92,7 @@ impl KeptPlan {
             are_all_alike &= present.waits_like(planned);
             *planned = present;
         }
+        // If only some clusters have changed their state, a new plan may release some of the updates.
         if !are_all_active && !are_all_alike {
             return Review::Outdated;
         }

@@ -36,6 +36,7 @@ pub(super) fn used_removed_clusters(
     if kept.is_empty() {
         return BTreeSet::new();
     }
+    // The references that the change has dropped are not in the index of the publication.
     let mut named_directly = Vec::new();
     for of_type in kept {
         for_each_dropped_cluster(cx, of_type.change, |referrer, cluster| {
@@ -79,6 +80,7 @@ pub(super) fn used_removed_clusters(
         }
     }
 
+    // Down again, from the clusters that kept referrers name to the removed ones.
     let mut used = BTreeSet::new();
     let mut reached = named_directly;
     while let Some(cluster) = reached.pop() {

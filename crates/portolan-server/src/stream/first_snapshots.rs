@@ -111,6 +111,7 @@ impl FirstSnapshotHold {
         let is_withheld = view
             .group()
             .is_some_and(|group| self.withholds_in(group, snapshot));
+        // The client gets this snapshot, so its earlier resources need no protection from later ones.
         if !is_withheld {
             for (url, report) in TYPES.iter().zip(&self.reports) {
                 // A combination of sources lacks the types of a source that has not published yet.

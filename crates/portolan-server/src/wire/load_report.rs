@@ -5,6 +5,7 @@ use portolan_core::internal::protobuf::{self, Value};
 use portolan_types::envoy::config::endpoint::v3::ClusterStats;
 use prost::Message;
 
+use super::request::MessageName;
 use crate::RequestError;
 
 /// An entry can have two bytes in the message, and some hundred in memory.
@@ -69,8 +70,5 @@ fn count_entries(report: &[u8]) -> Result<(), RequestError> {
 }
 
 fn malformed(error: impl std::error::Error) -> RequestError {
-    RequestError::Malformed {
-        message: "LoadStatsRequest",
-        reason: error.to_string(),
-    }
+    MessageName("LoadStatsRequest").malformed(error)
 }

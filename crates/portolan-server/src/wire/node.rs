@@ -11,6 +11,7 @@ use prost_types::value::Kind;
 use prost_types::{Struct, Value};
 use std::hash::BuildHasher;
 
+use super::request::MessageName;
 use crate::RequestError;
 
 /// The maximum length of a node id in bytes. The id of a SPIFFE workload has at most 2048 bytes.
@@ -77,7 +78,8 @@ pub(crate) fn parse_node(raw: Bytes, max: usize) -> Result<Node, RequestError> {
         });
     }
     check_values(&raw)?;
-    let message = NodeMessage::decode(raw.clone()).map_err(|error| malformed(&error))?;
+    let message =
+        NodeMessage::decode(raw.clone()).map_err(|error| MessageName("Node").malformed(error))?;
     if message.id.len() > MAX_ID {
         return Err(RequestError::NodeIdTooLong {
             len: message.id.len(),
@@ -87,20 +89,15 @@ pub(crate) fn parse_node(raw: Bytes, max: usize) -> Result<Node, RequestError> {
     Ok(node_of(message).with_raw(raw))
 }
 
-fn malformed(error: &dyn std::error::Error) -> RequestError {
-    RequestError::Malformed {
-        message: "Node",
-        reason: error.to_string(),
-    }
-}
-
 /// Counts the values of an encoded node before it is decoded.
 fn check_values(raw: &[u8]) -> Result<(), RequestError> {
     let mut count = 0;
     let mut left = vec![(ValueHolder::Node, raw)];
     while let Some((part, message)) = left.pop() {
         for field in protobuf::fields(message) {
-            let (number, Field::Bytes(value)) = field.map_err(|error| malformed(&error))? else {
+            let (number, Field::Bytes(value)) =
+                field.map_err(|error| MessageName("Node").malformed(error))?
+            else {
                 continue;
             };
             let Some(inner) = part.field(number) else {

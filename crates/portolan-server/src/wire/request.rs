@@ -89,19 +89,25 @@ pub(super) fn read(
     message: Bytes,
     bounds: Bounds,
 ) -> Result<Inbound, RequestError> {
-    match variant {
-        Variant::Sotw => read_sotw(message, bounds),
-        _ => read_delta(message, bounds),
-    }
+    let (request, node) = match variant {
+        Variant::Sotw => read_sotw(&message, bounds)?,
+        _ => read_delta(&message, bounds)?,
+    };
+    Ok(Inbound {
+        request,
+        node,
+        len: message.len(),
+        subscribing_claims: 0,
+        _memory: None,
+    })
 }
 
 /// `envoy.service.discovery.v3.DiscoveryRequest`
-fn read_sotw(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
+fn read_sotw(message: &Bytes, bounds: Bounds) -> Result<(Request, Option<Bytes>), RequestError> {
     let of = MessageName("DiscoveryRequest");
-    let len = message.len();
     let mut node = None;
     let mut request = SotwRequest::default();
-    for field in shared_fields(&message) {
+    for field in shared_fields(message) {
         match field.map_err(|e| of.malformed(e))? {
             (1, Some(text)) => request.version = of.text("version_info", &text)?,
             (2, Some(encoded)) => node = Some(encoded),
@@ -114,22 +120,15 @@ fn read_sotw(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
         }
         bounds.check_names(request.names.len())?;
     }
-    Ok(Inbound {
-        request: request.into(),
-        node,
-        len,
-        subscribing_claims: 0,
-        _memory: None,
-    })
+    Ok((request.into(), node))
 }
 
 /// `envoy.service.discovery.v3.DeltaDiscoveryRequest`
-fn read_delta(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
+fn read_delta(message: &Bytes, bounds: Bounds) -> Result<(Request, Option<Bytes>), RequestError> {
     let of = MessageName("DeltaDiscoveryRequest");
-    let len = message.len();
     let mut node = None;
     let mut request = DeltaRequest::default();
-    for field in shared_fields(&message) {
+    for field in shared_fields(message) {
         match field.map_err(|e| of.malformed(e))? {
             (1, Some(encoded)) => node = Some(encoded),
             (2, Some(text)) => request.type_url = of.text("type_url", &text)?,
@@ -145,13 +144,7 @@ fn read_delta(message: Bytes, bounds: Bounds) -> Result<Inbound, RequestError> {
         let names = request.subscribe.len() + request.unsubscribe.len();
         bounds.check_names(names + request.initial_versions.len())?;
     }
-    Ok(Inbound {
-        request: request.into(),
-        node,
-        len,
-        subscribing_claims: 0,
-        _memory: None,
-    })
+    Ok((request.into(), node))
 }
 
 /// An entry of `initial_resource_versions`: name and version.
@@ -221,10 +214,10 @@ impl Bounds {
 
 /// The name of a message for errors.
 #[derive(Clone, Copy)]
-struct MessageName(&'static str);
+pub(super) struct MessageName(pub(super) &'static str);
 
 impl MessageName {
-    fn malformed(self, error: Malformed) -> RequestError {
+    pub(super) fn malformed(self, error: impl std::error::Error) -> RequestError {
         RequestError::Malformed {
             message: self.0,
             reason: error.to_string(),

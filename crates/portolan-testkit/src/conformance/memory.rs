@@ -46,18 +46,17 @@ impl Versions {
         };
         let content = response.version.trim_end_matches(MARK);
         if word.quoted {
-            return match word.text == response.version {
-                true => Ok(()),
-                false => Err(format!("the version is {:?}", response.version)),
-            };
+            if word.text != response.version {
+                return Err(format!("the version is {:?}", response.version));
+            }
+            return Ok(());
         }
+        // Labels and contents correspond one to one, so a new label also asserts that the version has changed.
         let key = (expected.type_url.clone(), word.text.clone());
         let named = (content.to_owned(), response.version.clone());
-        match self.named.insert(key, named) {
-            Some((known, _)) if known != content => {
-                return Err(format!("{} is another version", word.text));
-            }
-            _ => {}
+        let previous = self.named.insert(key, named);
+        if previous.is_some_and(|(known, _)| known != content) {
+            return Err(format!("{} is another version", word.text));
         }
         let same = |((url, name), (version, _)): &(&(TypeUrl, String), &(String, String))| {
             *url == expected.type_url && version == content && *name != word.text
@@ -139,7 +138,9 @@ struct TypeMemory {
     names: Vec<String>,
     /// Versions of responses, by nonce.
     responses: BTreeMap<String, String>,
+    /// SotW: the version of the last ACKed response.
     accepted: String,
+    /// The nonce of the newest response.
     newest: String,
     /// Delta: versions of resources, by name.
     versions: BTreeMap<Name, String>,
@@ -241,14 +242,10 @@ impl StreamMemory {
                 return Ok(word.text.clone());
             }
             (None, Some(word)) => &word.text,
+            (None, None) if spec.names.is_none() => return Ok(String::new()),
             (None, None) => {
                 let memory = self.types.get(spec.type_url.as_str());
-                let newest = memory.map(|m| m.newest.clone()).unwrap_or_default();
-                return Ok(if spec.names.is_some() {
-                    newest
-                } else {
-                    String::new()
-                });
+                return Ok(memory.map(|m| m.newest.clone()).unwrap_or_default());
             }
         };
         let nonce = self.nonces.get(written).cloned();
@@ -292,28 +289,21 @@ impl StreamMemory {
 
     /// Removes the oldest event of this kind, which must match.
     pub(super) fn take_event(&mut self, expected: &ExpectedEvent) -> Result<(), String> {
-        let nonce = self
-            .nonces
-            .get(&expected.nonce)
-            .unwrap_or(&expected.nonce)
-            .clone();
-        let Some(at) = self
-            .events
-            .iter()
-            .position(|event| event.kind == expected.kind)
-        else {
+        let nonce = self.nonces.get(&expected.nonce).unwrap_or(&expected.nonce);
+        let mut events = self.events.iter();
+        let Some(at) = events.position(|event| event.kind == expected.kind) else {
             return Err(format!("no event {:?}", expected.kind));
         };
         let found = self.events.remove(at);
         let matches = |message: &String| found.message.as_ref() == Some(message);
         let same = found.type_url == expected.type_url
-            && found.nonce == nonce
+            && found.nonce == *nonce
             && (expected.code.is_none() || expected.code == found.code)
             && expected.message.as_ref().is_none_or(matches);
-        match same {
-            true => Ok(()),
-            false => Err(format!("the event is {found:?}")),
+        if !same {
+            return Err(format!("the event is {found:?}"));
         }
+        Ok(())
     }
 
     /// Checks that there is no further event of this kind.

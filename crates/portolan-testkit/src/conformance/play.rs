@@ -248,20 +248,13 @@ impl<'a> Player<'a> {
         let memory = self.streams.entry(self.stream).or_default();
         self.versions.check(expected, &response)?;
         memory.received(self.script.variant, expected, &response)?;
-        let mut received: Vec<_> = response.resources.iter().map(resource_text).collect();
-        let mut removed: Vec<_> = response.removed.iter().map(ToString::to_string).collect();
-        let mut missing: Vec<_> = response.missing.iter().map(ToString::to_string).collect();
-        let mut heartbeats: Vec<_> = response.heartbeats.iter().map(heartbeat_text).collect();
-        let mut errors: Vec<_> = response.errors.iter().map(error_text).collect();
-        for names in [
-            &mut received,
-            &mut removed,
-            &mut missing,
-            &mut heartbeats,
-            &mut errors,
-        ] {
-            names.sort();
-        }
+        let found = [
+            sorted(response.resources.iter().map(resource_text)),
+            sorted(response.removed.iter().map(ToString::to_string)),
+            sorted(response.missing.iter().map(ToString::to_string)),
+            sorted(response.heartbeats.iter().map(heartbeat_text)),
+            sorted(response.errors.iter().map(error_text)),
+        ];
         let expected_names = [
             &expected.resources,
             &expected.removed,
@@ -269,8 +262,7 @@ impl<'a> Player<'a> {
             &expected.heartbeats,
             &expected.errors,
         ];
-        let expected_names = expected_names.map(|names| sorted(names));
-        let found = [received, removed, missing, heartbeats, errors];
+        let expected_names = expected_names.map(|names| sorted(names.iter().cloned()));
         if response.type_url == expected.type_url && found == expected_names {
             return Ok(());
         }
@@ -446,8 +438,8 @@ fn short(type_url: &TypeUrl) -> String {
     types.get(type_url).short_name().to_owned()
 }
 
-fn sorted(names: &[String]) -> Vec<String> {
-    let mut names = names.to_vec();
+fn sorted(names: impl Iterator<Item = String>) -> Vec<String> {
+    let mut names = Vec::from_iter(names);
     names.sort();
     names
 }

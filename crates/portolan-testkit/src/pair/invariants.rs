@@ -78,9 +78,9 @@ impl Invariants {
             .chain(heartbeats.iter().map(|heartbeat| &heartbeat.name))
             .chain(&response.missing)
             .chain(&response.removed);
-        match names.all(|name: &Name| named.insert(name)) {
-            true => Ok(()),
-            false => Err("each name occurs once in a response (C-359, C-374, C-375)"),
+        if !names.all(|name: &Name| named.insert(name)) {
+            return Err("each name occurs once in a response (C-359, C-374, C-375)");
         }
+        Ok(())
     }
 }

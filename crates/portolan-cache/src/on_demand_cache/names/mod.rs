@@ -283,7 +283,7 @@ impl<K: GroupKey> Names<K> {
     /// Processes timers, and returns the next step and the names of each group whose published entries may have changed.
     /// Call it until there is no step.
     pub(super) fn next(&mut self, now: Duration) -> (Option<Step<K>>, BTreeMap<K, Vec<Key>>) {
-        self.now = self.now.max(now);
+        self.set_now(now);
         for ticket in std::mem::take(&mut self.unstamped) {
             let deadline = self.now.saturating_add(self.limits.deadline());
             self.set_timer(ticket, Some(deadline));
@@ -297,10 +297,7 @@ impl<K: GroupKey> Names<K> {
             let Some(&(_, ticket)) = self.timers.first().filter(|(at, _)| *at <= self.now) else {
                 break;
             };
-            let group = self
-                .tickets
-                .get(&ticket)
-                .map(|requested| requested.group.clone());
+            let group = self.group_of(ticket).cloned();
             let keys = self.process_timer(ticket);
             if let Some(group) = group {
                 changed.entry(group).or_default().extend(keys);
@@ -380,10 +377,12 @@ impl<K: GroupKey> Names<K> {
         let changed = self.change_results(&requested.group, |results, effects| {
             results.add(&requested.key(), effects);
         });
+        // `add` has created a pending entry, unless the name is invalid.
         let is_invalid = self.placeholder(&requested).is_none();
         if is_invalid {
             return self.fail_with(ticket, "no resource can have the name");
         }
+        // A group gets another place only while it has fewer than are free, which leaves room for other groups.
         let free = self.limits.waiting().saturating_sub(self.waiting);
         if self
             .group(ticket)

@@ -147,12 +147,14 @@ impl Results {
             None => self.doubt(requested, read_at, effects),
         }
 
+        // The name lets go of each resource that it has not found again.
         for name in former.unwrap_or_default().holds {
             if Some(&name) == found_name.as_ref() {
                 continue;
             }
             let lost = with_name(requested, &name);
             if let Some(held) = self.resources.get_mut(&lost) {
+                // An alias may have moved, a transient error proves nothing, and a lookup that started later takes precedence.
                 let is_own_name = lost == *requested;
                 held.is_denied |= is_own_name && is_definite && held.read_at < read_at;
             }
@@ -163,6 +165,7 @@ impl Results {
 
     /// Notes that a lookup has ended without an answer. Only a name without an earlier answer gets the error.
     pub(super) fn fail(&mut self, requested: &Key, error: ResourceFailure, effects: &mut Effects) {
+        // A denied resource only stays until a lookup of its alias ends, and a failure ends that too.
         let held = self.held_by(requested).iter();
         let mut denied: Vec<_> = held.map(|name| with_name(requested, name)).collect();
         denied.retain(|key| self.resources.get(key).is_some_and(|held| held.is_denied));

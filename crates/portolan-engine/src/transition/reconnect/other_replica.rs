@@ -7,8 +7,8 @@
 //! Suppose the history has `{v1}`, `{v2}` and `{v3}`. The search starts from `{v3}`, and tries `{v2, v3}` and `{v1, v2, v3}`. It then
 //! starts from `{v2}`, and tries `{v1, v2}`.
 //!
-//! If a SotW client has an unknown version of clusters and the history has removed EDS clusters, the server waits one second for a late
-//! publication with that version. It then delays the removal of those clusters whose endpoints the client subscribes to.
+//! `resumed_resources` tries that search first. If it fails and there are [`removed_clusters`], `Resume::infer_clusters` waits
+//! [`RESUME_TIME`](crate::transition::times::RESUME_TIME) for a late publication with the version, and then uses [`by_endpoints`].
 
 use alloc::vec::Vec;
 
@@ -17,10 +17,12 @@ use portolan_core::{Resource, ResourceSet, View};
 use crate::transition::client_state::ClientState;
 use crate::transition::context::Context;
 
-/// The number of consecutive publications whose removals can be delayed together.
+/// The number of consecutive publications whose removals one attempt combines.
 const MAX_PUBLICATIONS: usize = 16;
 /// The number of clusters that one search adds in all. A client can invent a version, and each attempt hashes a set.
 const MAX_ADDED: usize = 512;
+/// The number of removed clusters that [`removed_clusters`] reads of each publication in the history.
+const MAX_REMOVED: usize = 512;
 
 /// Searches the set with this version. `published` starts with the newest set.
 pub(in crate::transition) fn with_delayed_removals<'a>(
@@ -70,7 +72,7 @@ pub(in crate::transition) fn removed_clusters(cx: &Context<'_>, view: &dyn View)
             .removals()
             .iter()
             .filter(|name| !published.contains(name));
-        for name in still_removed.take(MAX_ADDED) {
+        for name in still_removed.take(MAX_REMOVED) {
             if let Some(cluster) = before.get(name)
                 && has_own_endpoints(cx, published, cluster)
             {
@@ -89,6 +91,10 @@ fn has_own_endpoints(cx: &Context<'_>, published: &ResourceSet, cluster: &Resour
 }
 
 /// The published and `removed` clusters whose endpoints the client subscribes to, unless none of them was removed.
+///
+/// The planner takes the result as the clusters that the client has and that are active. With `None`, it steps aside. A surplus
+/// cluster could let a route overtake it, whereas a lacking published one only counts as new. A cluster therefore needs evidence,
+/// which those without EDS never have. Any subscription on this stream is evidence, whatever the `ConfigSource` of the reference.
 pub(in crate::transition) fn by_endpoints(
     cx: &Context<'_>,
     removed: Vec<Resource>,

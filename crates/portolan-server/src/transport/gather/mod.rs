@@ -198,13 +198,13 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Gathered<C> {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.first_bytes.note_write(slices);
-        // A full queue must be written before it takes more. This is how h2 notices a client that reads slowly.
         // If tonic encrypts the bytes, they start with a TLS record. An alert would be lost in the queue.
         if std::mem::take(&mut this.is_new)
             && let Some([0, 0, _, SETTINGS, ..]) = slices.first().map(|slice| &**slice)
         {
             this.cork = Some(Box::pin(sleep(CORK)));
         }
+        // A full queue must be written before it takes more. This is how h2 notices a client that reads slowly.
         if this.queue.len() >= MAX_SLICES {
             ready!(this.write_queue(cx))?;
         }

@@ -196,12 +196,11 @@ impl EnvoyClient {
             self.clusters.remove(&name);
         }
         let subscribed = self.mux.names(&ENDPOINT);
+        let all = response.resources.iter();
+        let (invalid, valid): (Vec<_>, Vec<_>) = all.partition(|r| self.validator.rejects(r));
+        // A changed cluster needs its endpoints again. Only the legacy mux requests them if the names stay the same.
         let mut repeat = false;
-        for resource in response
-            .resources
-            .iter()
-            .filter(|r| !self.validator.rejects(r))
-        {
+        for resource in valid {
             let eds_name = self.clusters.upsert(now, resource);
             repeat |= eds_name.is_some_and(|name| subscribed.contains(&name));
         }
@@ -211,18 +210,14 @@ impl EnvoyClient {
         }
         self.clusters.retain_assignments(&self.mux.names(&ENDPOINT));
         self.refresh(now);
-        match self.clusters.is_warming() {
-            true => {
-                self.clusters_due = None;
-                self.mux.pause(&CLUSTER);
-            }
-            false => self.start_listeners(),
+        if self.clusters.is_warming() {
+            // From now on, listeners wait for the end of the warming and not for the fetch timeout.
+            self.clusters_due = None;
+            self.mux.pause(&CLUSTER);
+        } else {
+            self.start_listeners();
         }
-        let invalid = response
-            .resources
-            .iter()
-            .filter(|r| self.validator.rejects(r));
-        self.answer_each(response, &invalid.collect::<Vec<_>>());
+        self.answer_each(response, &invalid);
         self.finish_warming();
     }
 
@@ -241,9 +236,10 @@ impl EnvoyClient {
         let all = response.resources.iter();
         let (mut invalid, valid): (Vec<_>, Vec<_>) = all.partition(|r| validator.rejects(r));
         for resource in &valid {
-            match self.listeners.is_port_taken(resource, &valid) {
-                true => invalid.push(resource),
-                false => self.listeners.upsert(resource),
+            if self.listeners.is_port_taken(resource, &valid) {
+                invalid.push(resource);
+            } else {
+                self.listeners.upsert(resource);
             }
         }
         self.refresh(now);
@@ -293,16 +289,12 @@ impl EnvoyClient {
         }
     }
 
-    fn answer(&mut self, response: &Response) {
-        let error = self.validator.validate(INTERNAL, response.resources.iter());
-        self.mux.answer(response, error);
-    }
-
     fn answer_with(&mut self, response: &Response, applied: Result<(), String>) {
         let error = applied.err().map(|why| ErrorDetail::new(INTERNAL, why));
         self.mux.answer(response, error);
     }
 
+    /// Returns whether the names have changed. A first request without names would be a wildcard, so there is none.
     fn subscribe(&mut self, url: &TypeUrl, names: BTreeSet<Name>) -> bool {
         (!names.is_empty() || self.mux.has_requested(url)) && self.mux.subscribe(url, names)
     }
@@ -370,7 +362,8 @@ impl Client for EnvoyClient {
         }
         response.resources.iter().for_each(expect_fixture);
         if response.resources.iter().any(is_garbled) {
-            self.answer(response);
+            let error = self.validator.validate(INTERNAL, response.resources.iter());
+            self.mux.answer(response, error);
         } else if response.type_url == CLUSTER {
             self.handle_clusters(now, response);
         } else if response.type_url == ENDPOINT {
