@@ -32,7 +32,7 @@ pub(crate) struct ClientLog {
     events: [Limited; EVENT_KINDS],
 }
 
-/// The number of events with a line of level INFO or WARN.
+/// The number of events with a line of level INFO or WARN. [`ClientLog::event`] gives each its own index, and so its own limit.
 const EVENT_KINDS: usize = 10;
 
 /// The fields that name a client in a warning.

@@ -82,11 +82,7 @@ impl Publications {
         let is_same = |last: &PastPublication| same_configuration(last.snapshot(), next.snapshot());
         // By default, a group must not keep any replaced resource.
         let is_new = max > 1 && !self.configurations.back().is_some_and(is_same);
-        let configuration = if is_new {
-            Some(push(&mut self.configurations, next.clone(), max))
-        } else {
-            None
-        };
+        let configuration = is_new.then(|| push(&mut self.configurations, next.clone(), max));
         [push(&mut self.last, next, max), configuration.flatten()]
     }
 

@@ -24,6 +24,7 @@ use portolan_core::well_known::{CLUSTER, VIRTUAL_HOST};
 use portolan_core::{Name, References, Resource, ResourceSet, Selection};
 
 use super::corrections::{Arrival, Correction};
+use super::suspects::UNCHANGED;
 use super::{Client, ReplyReason, ResponseNames, TypeState};
 use crate::{ErrorDetail, Nonce};
 
@@ -191,8 +192,7 @@ impl TypeState {
             changes.names().any(gives_up_domain)
         });
         let rivals = rivals.into_iter().collect();
-        let has_changed = false;
-        self.nacked.suspects.queue_again(rivals, has_changed);
+        self.nacked.suspects.queue_again(rivals, UNCHANGED);
     }
 
     /// A correction is due when the client has answered all earlier responses. Envoy withholds its NACK of clusters while one warms.

@@ -9,6 +9,9 @@ use portolan_core::internal::nack_text::NackText;
 use super::ResponseNames;
 use crate::{Nonce, Reason};
 
+/// For the parameter `changed`: the resources are re-sent in the version that the client has NACKed.
+pub(super) const UNCHANGED: bool = false;
+
 /// Finds the invalid resource of a NACKed response, for types whose clients stop at the first invalid one
 /// ([`OnInvalid::Stop`](portolan_core::OnInvalid::Stop)).
 ///
@@ -128,13 +131,11 @@ impl Suspects {
         others.sort_unstable();
         // A client may name only its first invalid resource. Without halves, each further one would cost all resources again.
         let was_resent = others.iter().any(|name| self.has(name));
-        let second_half = if was_resent {
-            others.split_off(others.len() / 2)
+        if was_resent {
+            self.queue_halves(others);
         } else {
-            Vec::new()
-        };
-        self.queue(others, false);
-        self.queue(second_half, false);
+            self.queue(others, UNCHANGED);
+        }
     }
 
     /// Like [`isolate`](Self::isolate), if any of the names can be the cause.
@@ -150,13 +151,15 @@ impl Suspects {
                 self.suspects.insert(names[0].clone(), Suspect::INVALID);
             }
             // A later response replaced some of them, perhaps the invalid one.
-            len if len < all => self.queue(names, false),
-            len => {
-                let second = names[len / 2..].to_vec();
-                self.queue(names[..len / 2].to_vec(), false);
-                self.queue(second, false);
-            }
+            len if len < all => self.queue(names, UNCHANGED),
+            _ => self.queue_halves(names),
         }
+    }
+
+    fn queue_halves(&mut self, mut names: Vec<Name>) {
+        let second = names.split_off(names.len() / 2);
+        self.queue(names, UNCHANGED);
+        self.queue(second, UNCHANGED);
     }
 
     /// Sends these names in a response of their own.
@@ -308,11 +311,8 @@ impl Suspects {
 
     /// Ends the wait if its deadline has passed, and returns whether it has.
     pub(crate) fn expire(&mut self, now: Duration) -> bool {
-        let expires = self.due.is_some_and(|due| due <= now);
-        if expires {
-            self.due = None;
-            self.is_overdue = true;
-        }
+        let expires = self.due.take_if(|due| *due <= now).is_some();
+        self.is_overdue |= expires;
         expires
     }
 }

@@ -1,10 +1,8 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use portolan_core::internal::{EntryForm, coalesce, timed_entry, timed_entry_len};
+use portolan_core::internal::{EntryForm, coalesce, split_by_len, timed_entry, timed_entry_len};
 use portolan_core::{Resource, Selection, Version};
-
-use super::chunks::chunks;
 
 /// The longest version of the engine: 128 bits and a count. A caller's label may be longer.
 const VERSION: usize = 64;
@@ -23,14 +21,6 @@ impl Encoding {
         self.timed && resources.is_timed()
     }
 
-    fn entry(self, resource: &Resource, version: &Version) -> Bytes {
-        if self.timed {
-            timed_entry(resource, self.form, version)
-        } else {
-            resource.entry(self.form)
-        }
-    }
-
     pub(crate) fn entry_len(self, resource: &Resource) -> usize {
         if self.timed {
             timed_entry_len(resource, self.form, VERSION)
@@ -42,7 +32,7 @@ impl Encoding {
     /// The encoded entries of a response with this version.
     pub(crate) fn parts(self, resources: &Selection, version: &Version) -> Vec<Bytes> {
         if self.is_timed(resources) {
-            coalesce(resources.iter().map(|r| self.entry(r, version)))
+            coalesce(resources.iter().map(|r| timed_entry(r, self.form, version)))
         } else {
             resources.parts(self.form)
         }
@@ -62,7 +52,7 @@ impl Encoding {
         if !self.is_timed(&resources) {
             return resources.split(self.form, max);
         }
-        let chunks = chunks(resources.iter().cloned(), max, |r| self.entry_len(r));
+        let chunks = split_by_len(resources.iter().cloned(), max, |r| self.entry_len(r));
         chunks.into_iter().map(Selection::of).collect()
     }
 }

@@ -1,9 +1,9 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use portolan_core::internal::split_by_len;
 use portolan_core::{Name, Resource, ResponseSplit, Selection};
 
-use super::chunks::chunks;
 use super::{Encoding, Payload};
 use crate::client::{Client, ResponseNames};
 
@@ -47,13 +47,13 @@ impl Payload {
         let resources = encoding.split(self.resources, max).into_iter();
         let resources = resources.filter(|part| !part.is_empty());
         let resources = resources.map(|part| Self::new(reason, part));
-        let removed = chunks(self.removed, max, name_len).into_iter();
+        let removed = split_by_len(self.removed, max, name_len).into_iter();
         let removed = removed.map(|removed| Self {
             names: ResponseNames::Names(removed.clone()),
             removed,
             ..Self::new(reason, Selection::none())
         });
-        let missing = chunks(self.missing, max / 2, name_len).into_iter();
+        let missing = split_by_len(self.missing, max / 2, name_len).into_iter();
         let missing = missing.map(|missing| Self {
             missing,
             ..Self::new(reason, Selection::none())

@@ -14,6 +14,7 @@ pub(super) const FEW: usize = 32;
 /// the configuration itself.
 #[derive(Debug, Default)]
 pub(crate) struct NameSet {
+    /// An exception is `true` for a subscribed name that the set lacks, and `false` for a name of the set without a subscription.
     overlay: Overlay<bool>,
     len: usize,
     /// Length of all names together.

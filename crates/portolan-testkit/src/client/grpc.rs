@@ -152,18 +152,18 @@ impl GrpcClient {
     /// Updates the subscriptions, and drops unsubscribed resources.
     fn update_subscriptions(&mut self) {
         let targets = self.targets.clone();
-        self.subscribe(&LISTENER, targets);
+        self.mux.subscribe_by_name(&LISTENER, targets);
         let routes = children(&self.listeners, word::RDS);
         self.routes.retain(|name, _| routes.contains(name));
         self.switch();
-        self.subscribe(&ROUTE, routes);
+        self.mux.subscribe_by_name(&ROUTE, routes);
         let mut clusters = self.routed();
         clusters.extend(self.in_use.iter().cloned());
         self.clusters.retain(|name, _| clusters.contains(name));
-        self.subscribe(&CLUSTER, clusters);
+        self.mux.subscribe_by_name(&CLUSTER, clusters);
         let endpoints = children(&self.clusters, word::EDS);
         self.endpoints.retain(|name, _| endpoints.contains(name));
-        self.subscribe(&ENDPOINT, endpoints);
+        self.mux.subscribe_by_name(&ENDPOINT, endpoints);
     }
 
     /// The clusters of all routes, in route configurations and in listeners.
@@ -173,21 +173,15 @@ impl GrpcClient {
         clusters
     }
 
-    fn subscribe(&mut self, url: &TypeUrl, names: BTreeSet<Name>) {
-        if !names.is_empty() || self.mux.has_requested(url) {
-            self.mux.subscribe(url, names);
-        }
-    }
-
-    fn store(&mut self, url: &TypeUrl) -> (&mut BTreeMap<Name, String>, bool) {
+    fn store(&mut self, url: &TypeUrl) -> &mut BTreeMap<Name, String> {
         if *url == LISTENER {
-            (&mut self.listeners, true)
+            &mut self.listeners
         } else if *url == CLUSTER {
-            (&mut self.clusters, true)
+            &mut self.clusters
         } else if *url == ROUTE {
-            (&mut self.routes, false)
+            &mut self.routes
         } else {
-            (&mut self.endpoints, false)
+            &mut self.endpoints
         }
     }
 }
@@ -226,8 +220,8 @@ impl Client for GrpcClient {
             let lost = used.filter(|name| response.resources.get(name).is_none());
             self.lost_clusters.extend(lost.cloned());
         }
-        let (store, full_state) = self.store(url);
-        if full_state {
+        let store = self.store(url);
+        if [LISTENER, CLUSTER].contains(url) {
             let named = |name: &Name| response.resources.iter().any(|r| r.name() == name);
             store.retain(|name, _| named(name));
         }

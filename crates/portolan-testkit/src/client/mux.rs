@@ -117,6 +117,11 @@ impl Mux {
         true
     }
 
+    /// Like [`subscribe`](Self::subscribe), but never starts a wildcard.
+    pub(super) fn subscribe_by_name(&mut self, url: &TypeUrl, names: BTreeSet<Name>) -> bool {
+        (!names.is_empty() || self.has_requested(url)) && self.subscribe(url, names)
+    }
+
     /// Repeats the SotW request of a type.
     pub(super) fn repeat(&mut self, url: &TypeUrl) {
         if let Some(state) = self.types.iter().find(|t| t.url == *url) {
@@ -124,16 +129,13 @@ impl Mux {
         }
     }
 
-    /// Answers a response with an ACK or NACK. Returns `false` if the client never requested the type.
-    pub(super) fn answer(&mut self, response: &Response, error: Option<ErrorDetail>) -> bool {
+    /// Answers a response with an ACK or NACK, unless the client never requested the type.
+    pub(super) fn answer(&mut self, response: &Response, error: Option<ErrorDetail>) {
         let found = self.types.iter_mut().find(|t| t.url == response.type_url);
-        let Some(state) = found else {
-            return false;
-        };
+        let Some(state) = found else { return };
         let mut request = state.answer(response, error);
         let Some(withheld) = state.flow.withheld() else {
-            self.out.push_back(request);
-            return true;
+            return self.out.push_back(request);
         };
         if self.late_errors
             && let Request::Sotw(request) = &mut request
@@ -143,7 +145,6 @@ impl Mux {
             request.error.clone_from(&unsent.error);
         }
         withheld.push(request);
-        true
     }
 
     /// Withholds the answers for a type.

@@ -15,6 +15,7 @@ pub(super) struct Simulation<'a, S: SourceUnderTest> {
     source: S,
     requirements: Requirements,
     streams: BTreeMap<usize, Pair<PlainClient>>,
+    /// By stream, the number of responses that `received` has returned.
     taken: BTreeMap<usize, usize>,
 }
 

@@ -183,7 +183,7 @@ impl RequestSpec {
                 "" => spec.names = Some(line.list()?),
                 "+" => spec.subscribe = line.list()?,
                 "-" => spec.unsubscribe = line.list()?,
-                "irv" => spec.initial_versions = items(&line.words()?),
+                "irv" => spec.initial_versions = line.words()?.iter().map(item).collect(),
                 "v=" => spec.version = Some(line.word()?),
                 "n=" => spec.nonce = Some(line.word()?),
                 "err=" => spec.error = Some(error(line)?),
@@ -272,9 +272,9 @@ fn failure(line: &mut Line<'_>) -> Result<ResourceFailure, String> {
 
 /// The kind of an event.
 fn event_kind(kind: String) -> Result<String, String> {
-    match ["acked", "nacked", "stale"].contains(&kind.as_str()) {
-        true => Ok(kind),
-        false => Err(format!("there is no event {kind:?}")),
+    match kind.as_str() {
+        "acked" | "nacked" | "stale" => Ok(kind),
+        _ => Err(format!("there is no event {kind:?}")),
     }
 }
 
@@ -318,10 +318,10 @@ fn put(line: &mut Line<'_>) -> Result<Vec<Fixture>, String> {
             revision => fixture.revision(number(revision)?),
         });
     }
-    match fixtures.is_empty() {
-        true => Err("there is no resource to put".to_owned()),
-        false => Ok(fixtures),
+    if fixtures.is_empty() {
+        return Err("there is no resource to put".to_owned());
     }
+    Ok(fixtures)
 }
 
 /// Splits the words of a body into aliases and others. `None` if no others are left: the resource has its default body.
@@ -349,10 +349,6 @@ fn without_ttl(
     };
     let ttl = duration(&ttl[TTL.len()..])?;
     Ok(((!words.is_empty()).then_some(words), Some(ttl)))
-}
-
-fn items(words: &[Word]) -> Vec<Item> {
-    words.iter().map(item).collect()
 }
 
 /// `a`, `a@2`, `a@"some version"`

@@ -34,9 +34,9 @@ impl<'a> Line<'a> {
     }
 
     pub(super) fn end(&self) -> Result<(), String> {
-        match self.is_over() {
-            true => Ok(()),
-            false => Err(format!("{:?} is unexpected", self.rest)),
+        match self.rest {
+            "" => Ok(()),
+            rest => Err(format!("{rest:?} is unexpected")),
         }
     }
 
@@ -64,9 +64,9 @@ impl<'a> Line<'a> {
     }
 
     pub(super) fn text(&mut self) -> Result<String, String> {
-        match self.is_over() {
-            true => Err("a word is missing".to_owned()),
-            false => Ok(self.word()?.text),
+        match self.rest {
+            "" => Err("a word is missing".to_owned()),
+            _ => Ok(self.word()?.text),
         }
     }
 

@@ -143,6 +143,7 @@ impl<K: GroupKey> OnDemandStore<K> {
                 changed.extend(state.names.subscribe(of(name), in_base));
             }
         }
+        // The new names were checked against a base that is not published yet, and the stream is about to load.
         if is_rebased {
             self.reconcile(group, &[]);
         }
@@ -330,6 +331,7 @@ impl<K: GroupKey> OnDemandStore<K> {
         });
         if let Some(base_change) = base_change {
             let mut state = self.state();
+            // A base that was set in the meantime is still unpublished.
             if state.rebased.get(group) == Some(&base_change) {
                 state.rebased.remove(group);
             }

@@ -1,3 +1,5 @@
+//! Tracks the resources that a client was sent. In this module, the parameter `now` is the current subscription.
+
 mod exception;
 mod exceptions;
 

@@ -47,10 +47,8 @@ impl Warming {
         if endpoints.value(word::HOST).is_none() {
             return true;
         }
-        *self
-            .checked_at
-            .get_or_insert_with(|| now.saturating_add(first_check))
-            <= now
+        let end = now.saturating_add(first_check);
+        *self.checked_at.get_or_insert(end) <= now
     }
 }
 
@@ -145,7 +143,7 @@ impl Clusters {
         resources.sort_by_key(|resource| hash(resource.name().as_str()));
         for resource in resources {
             if validator.rejects(resource) {
-                self.end_waits(|_, _| true, |_| None);
+                self.end_waits(|_| true);
                 return Err(format!("cannot apply {}", resource.name()));
             }
             self.assign_one(resource);
@@ -161,7 +159,7 @@ impl Clusters {
         let name = resource.name();
         self.assignments.insert(name.clone(), endpoints.clone());
         let uses = |cluster: &Cluster| cluster.eds_name.as_ref() == Some(name);
-        self.end_waits(|cluster, _| uses(cluster), |_| None);
+        self.end_waits(uses);
         let warming = self.warming.values_mut().map(|w| &mut w.cluster);
         let clusters = self.active.values_mut().chain(warming);
         for cluster in clusters.filter(|c| uses(c)) {
@@ -173,21 +171,20 @@ impl Clusters {
     /// active one keeps its endpoints.
     fn unassign(&mut self, name: &Name) {
         self.assignments.remove(name);
-        self.end_waits(
-            |cluster, _| cluster.eds_name.as_ref() == Some(name),
-            |_| None,
-        );
+        self.end_waits(|cluster| cluster.eds_name.as_ref() == Some(name));
     }
 
     /// Activates clusters whose fetch timeout has passed, with the endpoints that they had before. Returns their
     /// number.
     pub(super) fn expire(&mut self, now: Duration, timeout: Duration) -> usize {
-        let assignments = std::mem::take(&mut self.assignments);
-        let late = self.end_waits(
-            |_, since| since + timeout <= now,
-            |name| assignments.get(name).cloned(),
-        );
-        self.assignments = assignments;
+        let mut late = 0;
+        for Warming { cluster, since, .. } in self.warming.values_mut() {
+            if since.take_if(|since| *since + timeout <= now).is_some() {
+                let name = cluster.eds_name.as_ref();
+                cluster.endpoints = name.and_then(|name| self.assignments.get(name).cloned());
+                late += 1;
+            }
+        }
         late
     }
 
@@ -234,23 +231,12 @@ impl Clusters {
         warming.or_else(|| self.active.get(name))
     }
 
-    /// Ends waits for endpoints; clusters continue with the endpoints that `fallback` returns for their EDS name.
-    fn end_waits(
-        &mut self,
-        ends: impl Fn(&Cluster, Duration) -> bool,
-        fallback: impl Fn(&Name) -> Option<String>,
-    ) -> usize {
-        let mut ended = 0;
-        for warming in self.warming.values_mut() {
-            if warming
-                .since
-                .is_some_and(|since| ends(&warming.cluster, since))
-            {
-                warming.since = None;
-                warming.cluster.endpoints = warming.cluster.eds_name.as_ref().and_then(&fallback);
-                ended += 1;
+    /// Ends waits for endpoints. These clusters continue without any.
+    fn end_waits(&mut self, ends: impl Fn(&Cluster) -> bool) {
+        for Warming { cluster, since, .. } in self.warming.values_mut() {
+            if ends(cluster) && since.take().is_some() {
+                cluster.endpoints = None;
             }
         }
-        ended
     }
 }

@@ -204,7 +204,9 @@ impl EnvoyClient {
             let eds_name = self.clusters.upsert(now, resource);
             repeat |= eds_name.is_some_and(|name| subscribed.contains(&name));
         }
-        let changed = self.subscribe(&ENDPOINT, self.clusters.eds_names());
+        let changed = self
+            .mux
+            .subscribe_by_name(&ENDPOINT, self.clusters.eds_names());
         if repeat && !changed && self.kind == EnvoyMux::Legacy {
             self.mux.repeat(&ENDPOINT);
         }
@@ -292,11 +294,6 @@ impl EnvoyClient {
     fn answer_with(&mut self, response: &Response, applied: Result<(), String>) {
         let error = applied.err().map(|why| ErrorDetail::new(INTERNAL, why));
         self.mux.answer(response, error);
-    }
-
-    /// Returns whether the names have changed. A first request without names would be a wildcard, so there is none.
-    fn subscribe(&mut self, url: &TypeUrl, names: BTreeSet<Name>) -> bool {
-        (!names.is_empty() || self.mux.has_requested(url)) && self.mux.subscribe(url, names)
     }
 
     /// No cluster warms any more: sends the withheld ACKs, and requests listeners.
