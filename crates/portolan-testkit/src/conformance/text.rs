@@ -53,6 +53,10 @@ impl<'a> Line<'a> {
 
     /// The next word. A quoted part may contain everything except quotation marks.
     pub(super) fn word(&mut self) -> Result<Word, String> {
+        // An empty word would consume nothing, and the loops over words would never end.
+        if self.rest.starts_with([']', '}', '{']) {
+            return Err(format!("{:?} is unexpected", self.rest));
+        }
         let mut quoted = false;
         let end = self.rest.find(|c| {
             quoted ^= c == '"';
@@ -143,5 +147,23 @@ impl<'a> Line<'a> {
             }
             words.push(self.word()?);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stray_bracket_is_an_error() {
+        for text in ["] a", "} a", "{ a"] {
+            assert_eq!(
+                Line::new(text).word(),
+                Err(format!("{text:?} is unexpected"))
+            );
+        }
+        Line::new("a]").rest().unwrap_err();
+        Line::new("[a {]").list().unwrap_err();
+        assert_eq!(Line::new(r#"[a "]"]"#).list().unwrap(), ["a", "]"]);
     }
 }
