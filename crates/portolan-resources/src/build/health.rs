@@ -187,6 +187,7 @@ pub(super) fn offer_http2_in_grpc_checks(cluster: &mut Cluster) {
     }
 }
 
+/// Whether the cluster has TLS, and no TLS socket lists protocols. A check's list applies to all sockets, so it would replace theirs.
 fn has_tls_without_alpn(cluster: &Cluster) -> bool {
     let matched = cluster
         .transport_socket_matches
@@ -197,9 +198,11 @@ fn has_tls_without_alpn(cluster: &Cluster) -> bool {
         .iter()
         .chain(matched)
         .filter_map(config_behind_header);
-    configs
+    let mut contexts = configs
         .filter_map(|config| config.unpack::<UpstreamTlsContext>().ok())
-        .any(|tls| {
+        .peekable();
+    contexts.peek().is_some()
+        && contexts.all(|tls| {
             tls.common_tls_context
                 .is_none_or(|common| common.alpn_protocols.is_empty())
         })
@@ -247,6 +250,22 @@ mod tests {
             web().with_health_check(grpc_health_check()).health_checks,
             [grpc_health_check()]
         );
+    }
+
+    #[test]
+    fn a_grpc_check_keeps_the_protocols_of_a_matched_socket() {
+        let tls = upstream_tls("web.example", "ca");
+        for (matched, offered) in [
+            (tls.clone(), Some(offering("h2"))),
+            (tls.clone().with_alpn(["mesh-h2"]), None),
+        ] {
+            let mut cluster = eds_cluster("web").with_tls(&tls);
+            cluster.transport_socket_matches.push(Default::default());
+            cluster.transport_socket_matches[0].transport_socket =
+                eds_cluster("web").with_tls(&matched).transport_socket;
+            let cluster = cluster.with_health_check(grpc_health_check());
+            assert_eq!(cluster.health_checks[0].tls_options, offered);
+        }
     }
 
     #[test]
