@@ -1,10 +1,14 @@
-//! The parts of a group's past that only the fleet page reads.
+//! The facts about groups that only the crates of the project read, mostly for the fleet page.
 
-use portolan_core::{Name, Snapshot};
+use std::collections::BTreeMap;
+use std::time::SystemTime;
+
+use portolan_core::{Name, Snapshot, TypeUrl};
 
 use super::Steering;
 use crate::archive::{ModelChange, PastUpdate};
 use crate::configuration::ConfigId;
+use crate::group::{ConfigAckStatus, KeepingNode, PlacedNode, Placement, PlannedStep};
 use crate::registry::recorded::RecordedGroup;
 use crate::status::hold::HeldGroup;
 
@@ -55,6 +59,74 @@ impl Steering {
             });
         }
         held
+    }
+
+    /// Cheaper than [`status`](Self::status).
+    #[must_use]
+    pub fn placement(&self, group: &str) -> Option<Placement> {
+        self.groups.get(group)?.group().placement()
+    }
+
+    /// The nodes of a group on this replica during a rollout.
+    #[must_use]
+    pub fn placed_nodes(&self, group: &str) -> Vec<PlacedNode> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().placed_nodes())
+    }
+
+    /// Counts the streams of a group by the configuration that they have unless a rollout reaches them. `None` is a configuration
+    /// that this replica does not know or cannot send. The result is empty while all nodes must have the served configuration.
+    #[must_use]
+    pub fn kept_configs(&self, group: &str) -> BTreeMap<Option<ConfigId>, usize> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(BTreeMap::new, |driver| driver.group().kept_configs())
+    }
+
+    /// The nodes of a group on this replica that keep the configuration that they connected with.
+    #[must_use]
+    pub fn keeping_nodes(&self, group: &str) -> Vec<KeepingNode> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().keeping_nodes())
+    }
+
+    /// Whether a group has had a node within the time for which it keeps its history.
+    #[must_use]
+    pub fn was_used_recently(&self, group: &str) -> bool {
+        let driver = self.groups.get(group);
+        driver.is_some_and(|driver| driver.group().was_used_recently())
+    }
+
+    /// Empty without a rollout plan.
+    #[must_use]
+    pub fn planned_steps(&self) -> Vec<PlannedStep> {
+        let plan = self.groups.settings.plan.iter();
+        plan.flat_map(|it| &it.steps).map(PlannedStep::of).collect()
+    }
+
+    /// The number of NACKing nodes that stops a rollout.
+    #[must_use]
+    pub fn quorum(&self) -> usize {
+        self.groups.settings.quorum
+    }
+
+    /// The configurations that a group has assigned to all nodes except canaries, each with the start of its period. Oldest first.
+    #[must_use]
+    pub fn served_periods(&self, group: &str) -> Vec<(ConfigId, SystemTime)> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().served_periods())
+    }
+
+    /// An entry for each configuration in the history of a group.
+    #[must_use]
+    pub fn ack_statuses(&self, group: &str) -> Vec<ConfigAckStatus> {
+        let driver = self.groups.get(group);
+        driver.map_or_else(Vec::new, |driver| driver.group().ack_statuses())
+    }
+
+    /// Whether rollouts and rollbacks cover the resources of this type.
+    #[must_use]
+    pub fn steers(&self, type_url: &TypeUrl) -> bool {
+        self.groups.settings.types.contains(type_url)
     }
 
     /// The changes of a group's configuration in its source, oldest first.

@@ -5,7 +5,6 @@ mod inspection;
 pub(crate) mod loads;
 pub(crate) mod release;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portolan_core::well_known::{ENDPOINT, LOCALITY_ENDPOINT, SECRET};
@@ -17,7 +16,7 @@ use crate::decisions::{DecisionChange, Decisions, Until};
 use crate::driver::Driver;
 use crate::fleet::Outage;
 use crate::fleet::order::Revision;
-use crate::group::{ConfigAckStatus, Group, KeepingNode, PlacedNode, Placement, PlannedStep};
+use crate::group::Group;
 use crate::quarantine::QuarantineChange;
 use crate::registry::Groups;
 use crate::rollout::RolloutChange;
@@ -79,77 +78,6 @@ impl Steering {
         }
     }
 
-    /// Cheaper than [`status`](Self::status).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn placement(&self, group: &str) -> Option<Placement> {
-        self.groups.get(group)?.group().placement()
-    }
-
-    /// The nodes of a group on this replica during a rollout.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn placed_nodes(&self, group: &str) -> Vec<PlacedNode> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().placed_nodes())
-    }
-
-    /// Counts the streams of a group by the configuration that they have unless a rollout reaches them. `None` is a configuration
-    /// that this replica does not know or cannot send. The result is empty while all nodes must have the served configuration.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn kept_configs(&self, group: &str) -> BTreeMap<Option<ConfigId>, usize> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(BTreeMap::new, |driver| driver.group().kept_configs())
-    }
-
-    /// The nodes of a group on this replica that keep the configuration that they connected with.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn keeping_nodes(&self, group: &str) -> Vec<KeepingNode> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().keeping_nodes())
-    }
-
-    /// Whether a group has had a node within the time for which it keeps its history.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn was_used_recently(&self, group: &str) -> bool {
-        let driver = self.groups.get(group);
-        driver.is_some_and(|driver| driver.group().was_used_recently())
-    }
-
-    /// Empty without a rollout plan.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn planned_steps(&self) -> Vec<PlannedStep> {
-        let plan = self.groups.settings.plan.iter();
-        plan.flat_map(|it| &it.steps).map(PlannedStep::of).collect()
-    }
-
-    /// The number of NACKing nodes that stops a rollout.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn quorum(&self) -> usize {
-        self.groups.settings.quorum
-    }
-
-    /// The configurations that a group has assigned to all nodes except canaries, each with the start of its period. Oldest first.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn served_periods(&self, group: &str) -> Vec<(ConfigId, std::time::SystemTime)> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().served_periods())
-    }
-
-    /// An entry for each configuration in the history of a group.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn ack_statuses(&self, group: &str) -> Vec<ConfigAckStatus> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().ack_statuses())
-    }
-
     /// A configuration from the [history](GroupStatus::history) of a group, in the last snapshot that had it. The snapshot can
     /// contain secrets.
     #[must_use]
@@ -161,13 +89,6 @@ impl Steering {
     #[must_use]
     pub fn config_id(&self, snapshot: &Snapshot) -> ConfigId {
         self.groups.settings.types.id(snapshot)
-    }
-
-    /// Whether rollouts and rollbacks cover the resources of this type.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn steers(&self, type_url: &TypeUrl) -> bool {
-        self.groups.settings.types.contains(type_url)
     }
 
     /// The status of a group, or `None` if it has no snapshot.
