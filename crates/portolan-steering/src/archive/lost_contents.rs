@@ -50,7 +50,7 @@ struct Position {
     gaps: Gaps,
 }
 
-/// `None` if no configuration of the history remains.
+/// `None` if no configuration of the history remains, or if the archive has the format of a later release.
 pub(crate) fn without_lost_contents(
     entries: &[Vec<u8>],
     index: &[u8],
@@ -66,6 +66,7 @@ pub(crate) fn without_lost_contents(
         sets_of_model.extend(model.sets.keys().map(|position| *position as usize));
     }
 
+    // Each set stays in the log, even if it is unusable, because the index refers to the sets by their positions.
     let mut last_sets = HashMap::<String, LastSet>::new();
     let mut positions = Vec::new();
     let mut endpoints_of_model = BTreeSet::new();

@@ -31,7 +31,7 @@ impl Secrets {
 }
 
 /// Whether a resource has a secret that the fleet page hides.
-pub(super) fn has_inline_secret(resource: &Resource) -> bool {
+pub(crate) fn has_inline_secret(resource: &Resource) -> bool {
     let type_url = resource.type_url().as_str();
     let search = |body: &[u8]| Printer::new().has_secret(type_url, body);
     if let Some(routes) = Composed::of(resource)

@@ -122,6 +122,7 @@ impl SetDifference {
                 Upsert::Decoded(content.resource(url)?)
             });
         }
+        // The map is shared with the previous set, so it is only copied if this difference replaces or removes an omitted name.
         if !self.omitted.is_empty() {
             let upserted = self.upserts.iter().map(Upsert::name);
             for name in upserted.chain(self.removals.iter().map(String::as_str)) {
@@ -130,6 +131,7 @@ impl SetDifference {
                 }
             }
         }
+        // This follows the step above, because the pending names are upserts too.
         for name in &stored.pending {
             if let Some(version) = stored.omitted.get(name) {
                 let omitted = Arc::make_mut(&mut self.omitted);

@@ -100,12 +100,8 @@ impl Steering {
         self.read_fleet().await;
         let is_shared = |driver: &Arc<Driver>| {
             let group = driver.group();
-            group
-                .decisions()
-                .quarantine
-                .0
-                .iter()
-                .any(|it| it.shared.is_some())
+            let mut suspects = group.decisions().quarantine.0.iter();
+            suspects.any(|it| it.shared.is_some())
         };
         let view = self.groups.fleet.view();
         if view.quorums.is_empty() && !self.groups.all().iter().any(is_shared) {
@@ -156,27 +152,28 @@ impl Steering {
     }
 
     async fn end_cohort(&self, id: ConfigId, change: FleetChange) -> Result<(), SteeringError> {
-        let (fleet, completes) = (&self.groups.fleet, matches!(change, FleetChange::Skip(_)));
+        let fleet = &self.groups.fleet;
+        let completes = matches!(change, FleetChange::Skip(_));
         if fleet.state().running().all(|cohort| cohort.id != id) {
             return Err(SteeringError::NoRollout);
         }
         self.command_fleet(vec![change], Unreadable::Fails).await?;
         // The change has no effect if the rollout ended on another replica first.
-        let has_effect = fleet
-            .state()
-            .cohort(id)
-            .is_some_and(|cohort| match completes {
-                true => cohort.verdict == Some(CohortVerdict::Passed),
-                false => cohort.failure().is_some(),
-            });
+        let has_effect = fleet.state().cohort(id).is_some_and(|cohort| {
+            if completes {
+                cohort.verdict == Some(CohortVerdict::Passed)
+            } else {
+                cohort.failure().is_some()
+            }
+        });
         has_effect.then_some(()).ok_or(SteeringError::RolloutEnded)
     }
 
     fn plan_order(&self, to: &Revision) -> Result<(Order, FleetRollbackPreview), SteeringError> {
-        let (fleet, drivers) = (&self.groups.fleet, self.groups.all());
-        let (now, unknown) = (fleet.settings.clock.time(), || {
-            SteeringError::UnknownRevision(to.clone())
-        });
+        let fleet = &self.groups.fleet;
+        let drivers = self.groups.all();
+        let now = fleet.settings.clock.time();
+        let unknown = || SteeringError::UnknownRevision(to.clone());
         let (label, time) = match to {
             Revision::Label(label) => (Some(label.clone()), now),
             // The clock of the caller can be a little ahead.
@@ -204,9 +201,9 @@ impl Steering {
         }
         let mut preview = FleetRollbackPreview::default();
         for driver in drivers {
-            let (mut group, name) = (driver.group(), driver.name.clone());
-            let canaries = group.decisions().rollout().map(|rollout| rollout.to);
-            let Some(from) = canaries.or_else(|| group.served()) else {
+            let mut group = driver.group();
+            let name = driver.name.clone();
+            let Some(from) = group.rollout_target().or_else(|| group.served()) else {
                 continue;
             };
             match group.resolve(&resolver) {
@@ -229,10 +226,7 @@ impl Steering {
             let groups = Arc::clone(&self.groups);
             let reading = async move {
                 let _ = groups.fleet.sync(Unreadable::Fails).await;
-                groups
-                    .coordinator
-                    .pass(groups.all(), Joining::Gathered)
-                    .await;
+                run_pass(&groups).await;
             };
             let _ = self.groups.runtime.spawn(reading).await;
         }
@@ -261,18 +255,17 @@ impl Steering {
     }
 }
 
+async fn run_pass(groups: &Groups) {
+    let coordinator = &groups.coordinator;
+    coordinator.pass(groups.all(), Joining::Gathered).await;
+}
+
 /// Lets all groups follow the newest state.
 async fn refresh(groups: &Groups) {
-    groups
-        .coordinator
-        .pass(groups.all(), Joining::Gathered)
-        .await;
+    run_pass(groups).await;
     for batch in groups.all().chunks(BATCH) {
         batch.iter().for_each(|driver| driver.change(|_| ()));
         yield_now().await;
     }
-    groups
-        .coordinator
-        .pass(groups.all(), Joining::Gathered)
-        .await;
+    run_pass(groups).await;
 }

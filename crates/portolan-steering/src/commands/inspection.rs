@@ -8,7 +8,7 @@ use portolan_core::{Name, Snapshot, TypeUrl};
 use super::Steering;
 use crate::archive::{ModelChange, PastUpdate};
 use crate::configuration::ConfigId;
-use crate::group::{ConfigAckStatus, KeepingNode, PlacedNode, Placement, PlannedStep};
+use crate::group::{ConfigAckStatus, Group, KeepingNode, PlacedNode, Placement, PlannedStep};
 use crate::registry::recorded::RecordedGroup;
 use crate::status::hold::HeldGroup;
 
@@ -39,7 +39,9 @@ impl Steering {
         let mut held = Vec::new();
         for driver in self.groups.all() {
             let group = driver.group();
+            // Only the causes are used, so the holds need no copy of the name.
             let holds = group.holds("");
+            // A first model that still waits for the disk can have a hold, but the group has no status to list yet.
             let Some(model) = group.archive.model() else {
                 continue;
             };
@@ -70,30 +72,26 @@ impl Steering {
     /// The nodes of a group on this replica during a rollout.
     #[must_use]
     pub fn placed_nodes(&self, group: &str) -> Vec<PlacedNode> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().placed_nodes())
+        self.inspect(group, |group| group.placed_nodes())
     }
 
     /// Counts the streams of a group by the configuration that they have unless a rollout reaches them. `None` is a configuration
     /// that this replica does not know or cannot send. The result is empty while all nodes must have the served configuration.
     #[must_use]
     pub fn kept_configs(&self, group: &str) -> BTreeMap<Option<ConfigId>, usize> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(BTreeMap::new, |driver| driver.group().kept_configs())
+        self.inspect(group, |group| group.kept_configs())
     }
 
     /// The nodes of a group on this replica that keep the configuration that they connected with.
     #[must_use]
     pub fn keeping_nodes(&self, group: &str) -> Vec<KeepingNode> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().keeping_nodes())
+        self.inspect(group, |group| group.keeping_nodes())
     }
 
     /// Whether a group has had a node within the time for which it keeps its history.
     #[must_use]
     pub fn was_used_recently(&self, group: &str) -> bool {
-        let driver = self.groups.get(group);
-        driver.is_some_and(|driver| driver.group().was_used_recently())
+        self.inspect(group, |group| group.was_used_recently())
     }
 
     /// Empty without a rollout plan.
@@ -112,15 +110,13 @@ impl Steering {
     /// The configurations that a group has assigned to all nodes except canaries, each with the start of its period. Oldest first.
     #[must_use]
     pub fn served_periods(&self, group: &str) -> Vec<(ConfigId, SystemTime)> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().served_periods())
+        self.inspect(group, |group| group.served_periods())
     }
 
     /// An entry for each configuration in the history of a group.
     #[must_use]
     pub fn ack_statuses(&self, group: &str) -> Vec<ConfigAckStatus> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().ack_statuses())
+        self.inspect(group, |group| group.ack_statuses())
     }
 
     /// Whether rollouts and rollbacks cover the resources of this type.
@@ -132,26 +128,19 @@ impl Steering {
     /// The changes of a group's configuration in its source, oldest first.
     #[must_use]
     pub fn model_changes(&self, group: &str) -> Vec<ModelChange> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| {
-            driver.group().archive.model_changes.0.clone()
-        })
+        self.inspect(group, |group| group.archive.model_changes.0.clone())
     }
 
     /// The changes of the types that are no part of a configuration, oldest first.
     #[must_use]
     pub fn updates(&self, group: &str) -> Vec<PastUpdate> {
-        let driver = self.groups.get(group);
-        driver.map_or_else(Vec::new, |driver| driver.group().archive.updates.0.clone())
+        self.inspect(group, |group| group.archive.updates.0.clone())
     }
 
     /// The clusters of a configuration whose endpoints this replica only has from the shared store, sorted.
     #[must_use]
     pub fn clusters_with_recorded_endpoints(&self, group: &str, id: ConfigId) -> Vec<Name> {
-        let Some(driver) = self.groups.get(group) else {
-            return Vec::new();
-        };
-        let clusters = driver.group().clusters_with_recorded_endpoints(id);
+        let clusters = self.inspect(group, |group| group.clusters_with_recorded_endpoints(id));
         clusters.into_iter().collect()
     }
 
@@ -159,5 +148,11 @@ impl Steering {
     #[must_use]
     pub fn without_quarantined(&self, group: &str, id: ConfigId) -> Option<Snapshot> {
         self.groups.get(group)?.group().without_quarantined(id)
+    }
+
+    /// The default for an unknown group.
+    fn inspect<T: Default>(&self, group: &str, read: impl FnOnce(&mut Group) -> T) -> T {
+        let driver = self.groups.get(group);
+        driver.map_or_else(T::default, |driver| read(&mut driver.group()))
     }
 }

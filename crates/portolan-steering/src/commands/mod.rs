@@ -12,7 +12,7 @@ use portolan_core::{Resource, Snapshot, TypeUrl};
 
 use crate::archive::has_inline_secret;
 use crate::configuration::{ConfigId, Target, describe, set_of};
-use crate::decisions::{DecisionChange, Decisions, Until};
+use crate::decisions::{DecisionChange, Until};
 use crate::driver::Driver;
 use crate::fleet::Outage;
 use crate::fleet::order::Revision;
@@ -118,12 +118,7 @@ impl Steering {
             .iter()
             .any(|hold| hold.cause == HoldCause::StoreFailed);
         if !is_reported && let Some(Outage { reason, since }) = self.groups.fleet.outage() {
-            holds.push(Hold {
-                group: String::new(),
-                cause: HoldCause::StoreFailed,
-                reason,
-                since,
-            });
+            holds.push(Hold::of_replica(HoldCause::StoreFailed, (reason, since)));
         }
         holds.extend(self.groups.hold_of_slow_store());
         holds.extend(self.groups.holds_of_disk());
@@ -144,35 +139,26 @@ impl Steering {
         let (target, model) = {
             let mut state = driver.group();
             let to = state.sent_instead_of(to).unwrap_or(to);
-            let model = state
-                .archive
-                .model()
-                .ok_or_else(|| SteeringError::UnknownGroup(group.to_owned()))?
-                .snapshot
-                .clone();
+            let model = state.archive.model().map(|model| model.snapshot.clone());
+            let model = model.ok_or_else(|| SteeringError::UnknownGroup(group.to_owned()))?;
             check_rollback(&mut state, to)?;
-            (
-                state
-                    .archive
-                    .filled(to)
-                    .ok_or(SteeringError::UnknownConfig(to))?,
-                model,
-            )
+            let target = state.archive.filled(to);
+            (target.ok_or(SteeringError::UnknownConfig(to))?, model)
         };
-        let restored = self.groups.settings.types.changed(&target, &model);
+        let types = &self.groups.settings.types;
+        let restored = types.changed(&target, &model);
         let name = |resource: &Resource| describe(resource.type_url().as_str(), resource.name());
-        let removed = self.groups.settings.types.iter().flat_map(|url| {
+        let mut removed = Vec::new();
+        for url in types.iter() {
             let diff = set_of(&target, url).diff_from(&set_of(&model, url));
-            Vec::from_iter(
-                diff.removals()
-                    .iter()
-                    .map(|name| describe(url.as_str(), name)),
-            )
-        });
+            for name in diff.removals() {
+                removed.push(describe(url.as_str(), name));
+            }
+        }
         Ok(RollbackPreview {
             restored: restored.iter().map(name).collect(),
-            removed: removed.collect(),
-            left_alone: self.groups.settings.types.others_changed(&model, &target),
+            removed,
+            left_alone: types.others_changed(&model, &target),
             inline_credentials: restored
                 .iter()
                 .filter(|resource| has_inline_secret(resource))
@@ -294,12 +280,8 @@ impl Steering {
         let mut has_effect = false;
         self.command(group, |state, _| {
             let mut holds = state.holds(group).into_iter();
-            has_effect = state
-                .decisions()
-                .quarantine
-                .0
-                .iter()
-                .any(|it| it.is_restored)
+            let suspects = &state.decisions().quarantine.0;
+            has_effect = suspects.iter().any(|it| it.is_restored)
                 || holds.any(|it| matches!(it.cause, HoldCause::Quarantine | HoldCause::Probing));
             state.end_searches();
             // Another replica may be about to restore a retired suspect.
@@ -342,18 +324,15 @@ impl Steering {
         }
     }
 
-    /// The running cohort of a group's rollout.
+    /// The running cohort of a group's rollout. A shared rollout that has yet to join one does so now.
     async fn cohort(&self, driver: &Driver) -> Option<ConfigId> {
         let find = || {
-            let (view, group) = (self.groups.fleet.view(), driver.group());
-            let rollout = group
-                .decisions()
-                .rollout()
+            let view = self.groups.fleet.view();
+            let group = driver.group();
+            let to = group
+                .rollout_target()
                 .filter(|_| group.shares_rollout(&view))?;
-            let cohort = view
-                .state
-                .cohort_of(rollout.to)
-                .filter(|it| it.verdict.is_none());
+            let cohort = view.state.cohort_of(to).filter(|it| it.verdict.is_none());
             Some(cohort.map(|cohort| cohort.id))
         };
         if find()?.is_none() {
@@ -363,18 +342,19 @@ impl Steering {
     }
 
     async fn end_rollout(&self, group: &str, change: RolloutChange) -> Result<(), SteeringError> {
-        let (completes, mut ended) = (matches!(change, RolloutChange::Complete), None);
+        let completes = matches!(change, RolloutChange::Complete);
         let driver = self.driver(group)?;
         if let Some(cohort) = self.cohort(&driver).await {
             let target = driver.change(|state| {
-                let target = state.decisions().rollout().map(|rollout| rollout.to);
+                let target = state.rollout_target();
                 self.check_expected(state, target)?;
                 state.note_command();
                 Ok::<_, SteeringError>(target)
             })?;
-            match completes {
-                true => self.complete_shared_rollout(cohort).await?,
-                false => self.cancel_shared_rollout(cohort).await?,
+            if completes {
+                self.complete_shared_rollout(cohort).await?;
+            } else {
+                self.cancel_shared_rollout(cohort).await?;
             }
             let stored = self.sync(Arc::clone(&driver)).await;
             stored.map_err(SteeringError::NotStored)?;
@@ -382,19 +362,16 @@ impl Steering {
             // the cohort without its verdict, and needs the command itself.
             let view = self.groups.fleet.view();
             let state = driver.group();
-            let running = state.decisions().rollout().map(|rollout| rollout.to);
+            let running = state.rollout_target();
             let has_left_cohort =
                 running.is_some() && running == target && !state.shares_rollout(&view);
             if !has_left_cohort {
                 return Ok(());
             }
         }
+        let mut ended = None;
         self.command(group, |state, _| {
-            let to = state
-                .decisions()
-                .rollout()
-                .ok_or(SteeringError::NoRollout)?
-                .to;
+            let to = state.rollout_target().ok_or(SteeringError::NoRollout)?;
             self.check_expected(state, Some(to))?;
             if completes && state.archive.config(to).is_none() {
                 return Err(SteeringError::UnknownConfig(to));
@@ -404,11 +381,13 @@ impl Steering {
         })
         .await?;
         // The change has no effect if the rollout ended on another replica first.
-        let has_effect = |decisions: &Decisions, to| match completes {
-            true => decisions.base() == Some(to),
-            false => decisions.denied.contains(&to),
-        };
-        let has_effect = ended.is_some_and(|to| has_effect(driver.group().decisions(), to));
+        let has_effect = ended.is_some_and(|to| {
+            if completes {
+                driver.group().decisions().base() == Some(to)
+            } else {
+                driver.group().decisions().denied.contains(&to)
+            }
+        });
         has_effect.then_some(()).ok_or(SteeringError::RolloutEnded)
     }
 

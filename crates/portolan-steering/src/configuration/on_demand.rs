@@ -1,4 +1,4 @@
-//! A part of a restored archive that is decoded at its first use.
+//! A part of a restored archive that is decoded at its first use. It is unrelated to resources that clients request on demand.
 
 use std::fmt;
 use std::ops::Deref;
@@ -9,6 +9,7 @@ use std::sync::{Arc, LazyLock};
 ///
 /// Code that visits a whole history for each model or stream must use [`if_decoded`](Self::if_decoded), or stop at its first match.
 /// It can rely on one invariant: a `Stored` value has no secret, lacks no resource, and fits the id of its configuration.
+/// The decoder ensures that: it decodes an archive at once if its log has an inline resource or a pending name.
 #[derive(Clone)]
 pub(crate) enum OnDemand<T> {
     Decoded(T),

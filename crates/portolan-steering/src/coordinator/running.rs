@@ -116,10 +116,7 @@ impl Running {
 
         let now = settings.clock.elapsed();
         let exchange = lock(&fleet.exchange);
-        let mut reports = exchange
-            .live_reports(cohort.id, now)
-            .into_values()
-            .collect::<Vec<_>>();
+        let mut reports = Vec::from_iter(exchange.live_reports(cohort.id, now).into_values());
         let rollout = exchange.rollout_with_reports(cohort, now);
         let has_labelled_nodes = exchange.has_labelled_nodes_in(rollout.step)
             || waiting
@@ -186,8 +183,7 @@ impl Running {
         for batch in waiting.groups.chunks(BATCH) {
             for Visited { driver, summary } in batch {
                 let mut group = driver.group();
-                let target = group.decisions().rollout().map(|rollout| rollout.to);
-                if target != summary.config {
+                if group.rollout_target() != summary.config {
                     // The group has got a model or a verdict since the start of the pass.
                     continue;
                 }
@@ -247,14 +243,10 @@ impl Fleet {
 async fn add_successors(fleet: &Fleet, cohort: &Cohort, groups: &[Visited], tally: &mut Tally) {
     let now = fleet.settings.clock.time();
     let cohort_age = now.duration_since(cohort.since).unwrap_or_default();
-    let mut new_groups = Vec::new();
-    for Visited { driver, summary } in groups {
-        if summary.is_first && summary.age < cohort_age {
-            new_groups.push(driver);
-        }
-    }
+    let is_new = |group: &&Visited| group.summary.is_first && group.summary.age < cohort_age;
+    let new_groups = Vec::from_iter(groups.iter().filter(is_new));
     for batch in new_groups.chunks(BATCH) {
-        for driver in batch {
+        for Visited { driver, .. } in batch {
             driver
                 .group()
                 .observe_successors(cohort.rollout.step, tally);
@@ -264,10 +256,8 @@ async fn add_successors(fleet: &Fleet, cohort: &Cohort, groups: &[Visited], tall
 }
 
 fn own_report(waiting: &Waiting<'_>, report: &Report, tally: &Tally) -> CohortReport {
-    let mut nacked_in = Vec::new();
-    for group in tally.nacked_in.iter().take(MAX_TESTED) {
-        nacked_in.push(cut(group, MAX_NAME).to_owned());
-    }
+    let groups = tally.nacked_in.iter().take(MAX_TESTED);
+    let nacked_in = Vec::from_iter(groups.map(|group| cut(group, MAX_NAME).to_owned()));
     CohortReport {
         cohort: waiting.cohort.id,
         to: waiting.cohort.rollout.to,
@@ -326,10 +316,7 @@ fn next_change(
 }
 
 fn nacking_groups(reports: &[CohortReport]) -> Vec<String> {
-    let mut groups = BTreeSet::new();
-    for report in reports {
-        groups.extend(&report.nacked_in);
-    }
+    let groups = BTreeSet::from_iter(reports.iter().flat_map(|report| &report.nacked_in));
     groups.into_iter().take(MAX_TESTED).cloned().collect()
 }
 

@@ -223,12 +223,13 @@ impl Decisions {
         self.phase == Phase::Follow && self.quarantine.fallbacks().next().is_none()
     }
 
-    /// Returns the events that the change caused.
+    /// Returns the events that the change caused. They are later than all earlier ones, even if the clock of `proposed` is slow.
     pub(crate) fn apply(&mut self, change: &DecisionChange, proposed: SystemTime) -> Vec<Event> {
         let earliest = self
             .decided()
             .and_then(|last| last.checked_add(Duration::from_nanos(1)));
         let at = earliest.map_or(proposed, |earliest| earliest.max(proposed));
+        // Each model states whether the group keeps a history, and all other changes leave that as it is.
         let mut keeps_history = !self.history.is_empty();
         if let DecisionChange::Model(target) = change {
             keeps_history = target.is_recorded;
@@ -240,6 +241,7 @@ impl Decisions {
                 return Vec::new();
             }
         }
+        // The end of a rollout drops its reports, so the history takes their result first.
         let answers = self.rollout().map(|rollout| Served {
             config: rollout.to,
             since: at,
@@ -366,11 +368,8 @@ impl Decisions {
     }
 
     fn restore(&mut self, suspect: &Suspect) -> Vec<(EventKind, String)> {
-        let Some(at) = self
-            .retired
-            .iter()
-            .position(|retired| *retired == suspect.finding)
-        else {
+        let is_same = |retired: &Finding| *retired == suspect.finding;
+        let Some(at) = self.retired.iter().position(is_same) else {
             return Vec::new();
         };
         self.retired.remove(at);
@@ -492,7 +491,7 @@ impl Decisions {
         }
     }
 
-    /// Ends the current phase, and starts the one for a new model.
+    /// The *start* of the table above: ends the current phase, and starts the one for a new model.
     fn head_for(&mut self, target: Target) -> Vec<(EventKind, String)> {
         let Target {
             id,
@@ -533,14 +532,13 @@ impl Decisions {
             events.push(self.hold(Until::ModelChanges, reason));
         } else if in_steps && self.base.is_some_and(|base| base != id) {
             self.phase = Phase::Rollout(next);
-            events.push((
-                EventKind::RolloutStarted,
-                format!("rollout of {id} started"),
-            ));
+            let text = format!("rollout of {id} started");
+            events.push((EventKind::RolloutStarted, text));
         }
         events
     }
 
+    /// Starts a rollback to `base`. The caller sets the fields that describe a failure afterwards.
     fn hold(&mut self, until: Until, reason: Reason) -> (EventKind, String) {
         let base = self.base.map(String::from).unwrap_or_default();
         let text = match self.base {

@@ -76,10 +76,8 @@ impl Fleet {
             .set_link(Link::new(result.is_err(), self.settings.is_shared));
         let earlier_outage = exchange.outage.take();
         if let Err(error) = &result {
-            let since = match &earlier_outage {
-                Some(outage) => outage.since,
-                None => clock.time(),
-            };
+            let since = earlier_outage.as_ref().map(|outage| outage.since);
+            let since = since.unwrap_or_else(|| clock.time());
             let reason = error.to_string();
             exchange.outage = Some(Outage { reason, since });
         }
@@ -188,13 +186,11 @@ impl Fleet {
                 other.report.votes = Vec::new();
             }
             lock(&self.exchange).others.insert(replica, other);
-            known.reports.insert(
-                replica,
-                KnownReport {
-                    revision,
-                    since: now,
-                },
-            );
+            let read = KnownReport {
+                revision,
+                since: now,
+            };
+            known.reports.insert(replica, read);
         }
         Ok(())
     }

@@ -52,6 +52,9 @@ struct Change {
 
 impl GroupRollout {
     /// Continues the rollout, unless the group shares it. Returns the input of a health check that must start.
+    ///
+    /// A replica whose model is the target judges the step. Any other one is a *watcher*: it only reports that the group is large, or
+    /// replaces a target that no replica reports on.
     pub(crate) fn advance(
         &mut self,
         state: &mut GroupState,
@@ -70,11 +73,7 @@ impl GroupRollout {
         let view = state.fleet.view();
         let model = state.target()?;
         // Only a replica whose model is the target can send it to canaries. Any other replica only watches the rollout.
-        let plan = if model.id == rollout.to {
-            settings.plan.as_ref()
-        } else {
-            None
-        };
+        let plan = settings.plan.as_ref().filter(|_| model.id == rollout.to);
         // The judges of a cohort write no reports into the record of the group, so a watcher must not take it for abandoned.
         let cohort = view.state.cohort_of(rollout.to);
         let is_cohort_judged = cohort.is_some_and(|cohort| view.judged.contains(&cohort.id));
@@ -90,6 +89,7 @@ impl GroupRollout {
         let mut change = None;
         let mut health_check = None;
         if let Some(plan) = plan {
+            // No other process takes part in a rollout without a record.
             if !settings.is_shared && state.archive.ledger.is_local() {
                 judge.report_slots_at_once(now);
             }

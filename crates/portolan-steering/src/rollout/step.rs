@@ -105,10 +105,8 @@ impl StepState {
         if plan.health_check.is_none() {
             return now >= end;
         }
-        match &self.check {
-            Some(check) => check.has_passed() && check.started >= end,
-            None => false,
-        }
+        let check = self.check.as_ref();
+        check.is_some_and(|check| check.has_passed() && check.started >= end)
     }
 
     pub(super) fn is_check_due(&self, now: Duration) -> bool {

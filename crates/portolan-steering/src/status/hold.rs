@@ -16,6 +16,18 @@ pub struct Hold {
     pub since: SystemTime,
 }
 
+impl Hold {
+    /// A hold that concerns no single group.
+    pub(crate) fn of_replica(cause: HoldCause, (reason, since): (String, SystemTime)) -> Self {
+        Self {
+            group: String::new(),
+            cause,
+            reason,
+            since,
+        }
+    }
+}
+
 /// A group with a hold, without the cost of its status.
 #[derive(Debug)]
 #[non_exhaustive]

@@ -22,10 +22,8 @@ pub(super) fn has_wrong_checksum(object: &[u8]) -> bool {
         return false;
     };
     let (covered, last_member) = object.split_at(length);
-    match last_member.strip_prefix(MEMBER) {
-        Some(digits) => !digits.starts_with(digits_of(covered).as_bytes()),
-        None => false,
-    }
+    let digits = last_member.strip_prefix(MEMBER);
+    digits.is_some_and(|digits| !digits.starts_with(digits_of(covered).as_bytes()))
 }
 
 fn digits_of(text: &[u8]) -> String {

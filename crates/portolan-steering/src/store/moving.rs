@@ -10,6 +10,7 @@ use super::decision_store::StoreError;
 use super::records::Records;
 use crate::decisions::Decisions;
 use crate::fleet::{FleetState, STATE_KEY};
+use crate::quarantine::Suspect;
 
 /// The groups that an error names.
 const MAX_NAMED: usize = 5;
@@ -37,12 +38,8 @@ pub(super) async fn move_decisions(disk: &Records, shared: &Records) -> Result<(
     let (fleet_revision, fleet) = disk.value::<FleetState>(STATE_KEY).await?;
     let fleet = fleet.map_err(StoreError::new)?;
     let mut fleet_to_replace = None;
-    if fleet.rollback.is_some()
-        || fleet
-            .cohorts
-            .iter()
-            .any(|cohort| cohort.failure().is_some())
-    {
+    let has_failed_cohort = fleet.cohorts.iter().any(|it| it.failure().is_some());
+    if fleet.rollback.is_some() || has_failed_cohort {
         let (revision, theirs) = shared.value::<FleetState>(STATE_KEY).await?;
         let theirs = theirs.map_err(StoreError::new)?;
         if theirs.changed.is_none() {
@@ -59,6 +56,7 @@ pub(super) async fn move_decisions(disk: &Records, shared: &Records) -> Result<(
         )));
     }
 
+    // The disk loses nothing before all copies have succeeded, so a second call can continue.
     let mut is_copied = true;
     for (group, revision, record) in to_copy {
         is_copied &= shared.copy_from(disk, group, revision, record).await?;
@@ -92,13 +90,10 @@ fn has_holds_of(theirs: &Decisions, own: &Decisions) -> bool {
     if own.rollback().is_some() && (theirs.rollback().is_none() || theirs.base() != own.base()) {
         return false;
     }
-    for suspect in &own.quarantine.0 {
-        let mut others = theirs.quarantine.0.iter();
-        let is_shared =
-            others.any(|other| other.finding == suspect.finding && other.fallback.is_some());
-        if suspect.fallback.is_some() && !is_shared {
-            return false;
-        }
-    }
-    true
+    // Only a suspect with a fallback has a quorum, and is withheld.
+    let withheld = |suspect: &&Suspect| suspect.fallback.is_some();
+    own.quarantine.0.iter().filter(withheld).all(|suspect| {
+        let mut others = theirs.quarantine.0.iter().filter(withheld);
+        others.any(|other| other.finding == suspect.finding)
+    })
 }

@@ -58,7 +58,7 @@ enum Situation {
 impl Arrivals {
     pub(crate) fn new(state: &GroupState) -> Self {
         Self {
-            restored_target: state.decisions().rollout().map(|rollout| rollout.to),
+            restored_target: state.rollout_target(),
             ..Self::default()
         }
     }
@@ -219,11 +219,8 @@ impl Arrivals {
     fn start_needed_rollout(&mut self, state: &mut GroupState) {
         // The node may have left since, or a later claim may have shown that it has the model.
         let model = state.served().map(Kept::Config);
-        if !state
-            .streams
-            .iter()
-            .any(|stream| keeps_other(stream, model))
-        {
+        let is_other_kept = state.streams.iter().any(|it| keeps_other(it, model));
+        if !is_other_kept {
             return;
         }
         let Some(catch_up) = CatchUp::start(state) else {
@@ -310,6 +307,7 @@ impl Arrivals {
 }
 
 impl Situation {
+    /// `Binding` makes all nodes take the served configuration, and each other result lets a running node keep its own.
     fn of(state: &GroupState) -> Self {
         let decisions = state.decisions();
         let Some(model) = state.archive.model() else {

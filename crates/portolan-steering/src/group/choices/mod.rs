@@ -147,11 +147,9 @@ fn was_rolled_back_around_start(state: &GroupState) -> bool {
     if !state.knows_decisions() || decisions.rollback().is_none() {
         return false;
     }
-    let Some(since) = decisions.since() else {
-        return false;
-    };
     let started = state.settings.clock.time_at(Duration::ZERO);
-    started.duration_since(since).unwrap_or_default() < RECENT_ROLLBACK
+    let is_recent = |since| started.duration_since(since).unwrap_or_default() < RECENT_ROLLBACK;
+    decisions.since().is_some_and(is_recent)
 }
 
 /// Only endpoints, secrets and runtime layers.
@@ -196,10 +194,8 @@ fn choose_for_running_node(state: &mut GroupState, id: u64, config: ConfigId) ->
 
 fn choose_for_new_node(state: &mut GroupState, id: u64, config: ConfigId) -> Option<Variant> {
     let served = state.served()?;
-    let mut variant = variant_for_stream(state, id, config);
-    if variant.is_none() {
-        variant = variant_for_stream(state, id, served);
-    }
+    let variant =
+        variant_for_stream(state, id, config).or_else(|| variant_for_stream(state, id, served));
     let is_complete = variant
         .as_ref()
         .is_some_and(|variant| variant.missing_secret.is_none());

@@ -250,15 +250,12 @@ impl Follower {
             return Some(RolloutChange::FailShared(cohort.id, reason));
         }
         let canaries = own_canaries(state, rollout);
-        let has_nack = canaries
-            .iter()
-            .any(|canary| matches!(canary.outcome, Outcome::Nacked(_)));
+        let mut outcomes = canaries.iter().map(|canary| &canary.outcome);
+        let has_nack = outcomes.clone().any(|it| matches!(it, Outcome::Nacked(_)));
         if !has_nack {
             // The NACKs are from other groups. They only count if this group has no canary that answers.
             if may_leave_cohort(state) {
-                let has_ack = canaries
-                    .iter()
-                    .any(|canary| canary.outcome == Outcome::Acked);
+                let has_ack = outcomes.any(|outcome| *outcome == Outcome::Acked);
                 if has_ack {
                     // A report makes all replicas judge the rollout for this group alone.
                     let replica = state.settings.replica;
@@ -303,13 +300,10 @@ impl Follower {
         }
         let mut news = News {
             failed_in: decisions.failed_in(),
-            model_after_test: None,
+            model_after_test: self.tested.and_then(|_| state.model_id()),
             order: decisions.order().map_or(0, |order| order.id),
             votes_checksum: 0,
         };
-        if self.tested.is_some() {
-            news.model_after_test = state.model_id();
-        }
         for suspect in &decisions.quarantine.0 {
             let votes = (suspect.finding.version as usize).wrapping_mul(suspect.voters.len());
             news.votes_checksum = news.votes_checksum.wrapping_add(votes);
@@ -333,16 +327,10 @@ impl Follower {
         let chosen_in = state.streams.iter().filter_map(|stream| stream.chosen_in);
         let mut summary = GroupSummary {
             config: membership.config_for_cohort(state, view),
-            age: Duration::ZERO,
-            joined: None,
-            left: None,
-            failed_in: None,
-            corrected: None,
             has_base: decisions.base() != Some(ConfigId::UNKNOWN),
             is_first: state.archive.history.len() == 1 && decisions.decided().is_none(),
-            order: None,
             first_step: chosen_in.min(),
-            votes: Vec::new(),
+            ..GroupSummary::default()
         };
         let arrived = model.map(|model| model.since);
         if let Some(since) = arrived.max(decisions.since()) {

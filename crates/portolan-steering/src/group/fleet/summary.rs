@@ -1,3 +1,5 @@
+//! What a group tells the coordinator. `following` fills it in, and the coordinator reads it without the lock of the group.
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

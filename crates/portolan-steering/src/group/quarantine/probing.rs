@@ -1,3 +1,5 @@
+//! The snapshots that a stream gets during a [search](super::searches), and what its answers to them prove.
+
 use std::sync::Arc;
 
 use portolan_core::well_known::{CLUSTER, LISTENER};

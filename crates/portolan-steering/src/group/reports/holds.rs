@@ -164,6 +164,7 @@ impl Group {
     /// The snapshots that nodes have instead of the model, for the status of a translator's parts. `None` without a hold, because a
     /// node then only lags behind the model.
     pub(crate) fn withheld(&self) -> Option<Withheld> {
+        // The result has no name of a group. Warnings withhold nothing, so they do not count.
         let mut holds = self.holds("");
         holds.retain(|hold| {
             !matches!(
@@ -228,11 +229,9 @@ impl Holds<'_> {
             HoldCause::Rollout,
             HoldCause::ReplicasDiffer,
         ];
+        let is_cause = |hold: &&mut Hold| causes.contains(&hold.cause);
         if let Some((text, _)) = notice
-            && let Some(hold) = self
-                .list
-                .iter_mut()
-                .find(|hold| causes.contains(&hold.cause))
+            && let Some(hold) = self.list.iter_mut().find(is_cause)
         {
             hold.reason = format!("{}; {text}", hold.reason);
         }
@@ -240,10 +239,8 @@ impl Holds<'_> {
 
     fn add_unsearchable(&mut self, state: &GroupState) {
         let streams = searches::unsearchable(state);
-        let Some(first) = streams
-            .iter()
-            .min_by_key(|stream| stream.unsearchable_since)
-        else {
+        let first = streams.iter().min_by_key(|it| it.unsearchable_since);
+        let Some(first) = first else {
             return;
         };
         let text = format!(
@@ -252,11 +249,8 @@ impl Holds<'_> {
             first.node
         );
         let since = first.unsearchable_since.unwrap_or_default();
-        self.add(
-            HoldCause::CannotSearch,
-            text,
-            state.settings.clock.time_at(since),
-        );
+        let since = state.settings.clock.time_at(since);
+        self.add(HoldCause::CannotSearch, text, since);
     }
 
     /// Adds the holds that follow from a rollback or a rollout.

@@ -52,10 +52,7 @@ impl TooSmall {
         };
         let was_confirmed = self.is_confirmed;
         self.is_confirmed = *since + GATHERING <= time;
-        if self.is_confirmed && !was_confirmed {
-            return Some(text);
-        }
-        None
+        (self.is_confirmed && !was_confirmed).then_some(text)
     }
 
     pub(crate) fn is_set(&self) -> bool {

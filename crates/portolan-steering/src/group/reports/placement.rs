@@ -93,13 +93,11 @@ impl Group {
     pub(crate) fn placement(&self) -> Option<Placement> {
         let state = &self.state;
         let served = state.served()?;
-        let since = match timeline::of(&state.archive).last() {
-            Some(period) if period.config == served => Some(period.since),
-            _ => None,
-        };
+        let periods = timeline::of(&state.archive);
+        let current = periods.last().filter(|period| period.config == served);
         Some(Placement {
             served,
-            since,
+            since: current.map(|period| period.since),
             canaries: state.rollout_target(),
             other_model: state.model_of_other_replicas(),
             until: state.decisions().rollback().map(|(until, _)| until),
@@ -175,10 +173,7 @@ impl Group {
             return None;
         }
         let variant = self.state.default_variant(id)?;
-        if variant.content == id {
-            return None;
-        }
-        Some(variant.snapshot)
+        (variant.content != id).then_some(variant.snapshot)
     }
 }
 
@@ -188,14 +183,11 @@ fn place(
     rollout: &Rollout,
     plan: &RolloutPlan,
 ) -> Option<PlacedNode> {
-    let config = match stream.loaded_config() {
-        Some(loaded) => loaded,
-        // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
-        None => match rollout.config_of(plan, stream.ranked_in(rollout)) {
-            Some(assigned) => assigned,
-            None => state.served()?,
-        },
-    };
+    // A stream loads no whole configuration while the model is from the disk, but a canary remains one.
+    let config = stream
+        .loaded_config()
+        .or_else(|| rollout.config_of(plan, stream.ranked_in(rollout)))
+        .or_else(|| state.served())?;
     let rank = stream.ranked_in(rollout).rank;
     let mut shares = plan.steps.iter().map(Step::share);
     let by_share = shares.position(|share| share.is_some_and(|share| rank < share.into()));

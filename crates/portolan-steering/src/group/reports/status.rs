@@ -20,10 +20,8 @@ impl Group {
         let state = &self.state;
         let decisions = state.decisions();
         let served = state.served()?;
-        let mut history = Vec::new();
-        for config in state.archive.history.iter().rev() {
-            history.push(past_config(state, config));
-        }
+        let newest_first = state.archive.history.iter().rev();
+        let mut history = Vec::from_iter(newest_first.map(|config| past_config(state, config)));
         add_configs_of_other_replicas(state, &mut history);
         // The served configuration can be older than the history, or come from another replica.
         if !history.iter().any(|config| config.id == served)
@@ -32,12 +30,8 @@ impl Group {
             history.push(past_config(state, config));
         }
         let holds = self.holds(name);
-        let mut errors = Vec::new();
-        for hold in &holds {
-            if hold.cause == HoldCause::StoreFailed {
-                errors.push(hold.reason.clone());
-            }
-        }
+        let failures = holds.iter().filter(|it| it.cause == HoldCause::StoreFailed);
+        let errors = failures.map(|hold| hold.reason.clone()).collect();
         let suspects = decisions.quarantine.0.iter();
         let events = decisions.events.iter().rev();
         Some(GroupStatus {
@@ -117,11 +111,7 @@ impl Group {
             voters.extend(&quorum.voters);
         }
         // Without an ACK, the quarantine applies to all client versions.
-        let clients = if suspect.acked.is_empty() {
-            None
-        } else {
-            Some(protected.into_iter().collect())
-        };
+        let clients = (!suspect.acked.is_empty()).then(|| protected.into_iter().collect());
         let piece = &suspect.finding.piece;
         Some(QuarantineStatus {
             type_url: piece.url(),

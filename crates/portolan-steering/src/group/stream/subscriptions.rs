@@ -64,13 +64,8 @@ impl Subscriptions {
 
     /// The size of the names, in bytes.
     pub(crate) fn size(&self) -> usize {
-        let mut bytes = 0;
-        for subscription in self.0.values() {
-            for name in &subscription.names {
-                bytes += name.len();
-            }
-        }
-        bytes
+        let names = self.0.values().flat_map(|it| &it.names);
+        names.map(|name| name.len()).sum()
     }
 
     /// A hash of the types, the names and the node.

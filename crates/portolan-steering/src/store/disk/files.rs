@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The database and its write-ahead log as they were at the start.
+/// The database and then its write-ahead log, each with its device and inode at the start. A file that was missing then is left out.
 #[derive(Clone)]
 pub(super) struct Files(Vec<(PathBuf, (u64, u64))>);
 
@@ -17,7 +17,8 @@ impl Files {
         Self(paths.into_iter().filter_map(identify).collect())
     }
 
-    /// The path of the database, which does not depend on the working directory.
+    /// The path of the database, which does not depend on the working directory. The open connection has created that file, so it is
+    /// the first one unless it was deleted during the start.
     pub(super) fn database(&self) -> Option<&Path> {
         self.0.first().map(|(path, _)| path.as_path())
     }
