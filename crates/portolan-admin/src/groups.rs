@@ -197,14 +197,13 @@ pub(crate) async fn list(State(groups): State<Arc<Groups>>) -> Result<Json<Group
         let cached: HashSet<_> = all.iter().map(|group| group.name.clone()).collect();
         // The cache forgets a group without nodes, but steering keeps it.
         let kept = steering.into_iter().flat_map(Steering::group_names);
-        all.extend(
-            kept.filter(|name| !cached.contains(name))
-                .map(|name| StoredGroup {
-                    name,
-                    last: None,
-                    configuration: None,
-                }),
-        );
+        for name in kept.filter(|name| !cached.contains(name)) {
+            all.push(StoredGroup {
+                name,
+                last: None,
+                configuration: None,
+            });
+        }
         let describe = |group: &StoredGroup| {
             let name = group.name.as_str();
             let last = group.last.as_ref();
@@ -259,13 +258,14 @@ pub(crate) async fn get(
     let name = name.map(|Path(name)| name).unwrap_or_default();
     let read = |groups: &Groups| {
         let diagnoses = groups.origins.diagnoses();
+        let own = diagnoses
+            .iter()
+            .filter(|it| it.group.as_ref() == Some(&name));
         // The cache has no group without nodes, but that can have a history, or a problem in its source.
         let is_known = || {
             let steering = groups.origins.steering.as_ref();
             steering.is_some_and(|steering| steering.placement(&name).is_some())
-                || diagnoses
-                    .iter()
-                    .any(|diagnosis| diagnosis.group.as_ref() == Some(&name))
+                || own.clone().next().is_some()
         };
         let publications = match groups.publications(&name) {
             Err(_) if is_known() => Vec::new(),
@@ -294,12 +294,7 @@ pub(crate) async fn get(
             .and_then(|_| nacked_rollout::diagnosis(&groups.origins, &name));
         Ok(GroupDetails {
             problems: GroupProblemsJson {
-                problems: lines(
-                    diagnoses
-                        .iter()
-                        .filter(|diagnosis| diagnosis.group.as_ref() == Some(&name))
-                        .chain(&nacked_rollout),
-                ),
+                problems: lines(own.chain(&nacked_rollout)),
             },
             findings: findings.as_deref().map(Findings::of).unwrap_or_default(),
             advisories: groups.advisories(&name).unwrap_or_default(),

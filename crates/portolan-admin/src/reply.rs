@@ -123,15 +123,12 @@ impl IntoResponse for Problem {
             #[serde(skip_serializing_if = "Option::is_none")]
             code: Option<&'static str>,
         }
-        (
-            self.status,
-            Extension(ErrorText(self.text.clone())),
-            Json(Body {
-                error: self.text,
-                code: self.code,
-            }),
-        )
-            .into_response()
+        let text = Extension(ErrorText(self.text.clone()));
+        let body = Body {
+            error: self.text,
+            code: self.code,
+        };
+        (self.status, text, Json(body)).into_response()
     }
 }
 

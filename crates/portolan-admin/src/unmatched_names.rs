@@ -26,6 +26,7 @@ const NO_LDS: &str = "Envoy requests listeners only if its bootstrap has lds_con
 const NO_CDS: &str = "Envoy requests clusters only if its bootstrap has cds_config.";
 
 impl UnmatchedNamesJson {
+    /// `missing` has the names that the node requests in vain, and `unrequested` the published ones that it may need and lacks.
     pub(crate) fn of(node: &NodeStatus, streams: &[StreamInspection]) -> Self {
         let mut unmatched = Self::default();
         let mut missing = BTreeMap::<&TypeUrl, BTreeSet<&Name>>::new();

@@ -28,22 +28,21 @@ const MAX_NAMED_HOSTS: usize = 3;
 const NO_WATCH: &str = "unable to add filesystem watch";
 
 impl NodeVerdict {
-    fn latest(since: SystemTime) -> Self {
+    fn new(state: NodeState, since: SystemTime, reason: Option<String>) -> Self {
         Self {
-            state: NodeState::Latest,
+            state,
             since,
-            reason: None,
+            reason,
             waits_for_secrets: false,
         }
     }
 
+    fn latest(since: SystemTime) -> Self {
+        Self::new(NodeState::Latest, since, None)
+    }
+
     fn behind(since: SystemTime, reason: impl Into<String>) -> Self {
-        Self {
-            state: NodeState::Behind,
-            since,
-            reason: Some(reason.into()),
-            waits_for_secrets: false,
-        }
+        Self::new(NodeState::Behind, since, Some(reason.into()))
     }
 
     /// The node waits for resources of this type that no source has published. `details` follows the name of the type.
@@ -53,12 +52,10 @@ impl NodeVerdict {
         short_name: &str,
         details: &str,
     ) -> Self {
+        let reason = format!("waits for the source of {short_name}{details}");
         Self {
             waits_for_secrets: *ty.type_url() == SECRET,
-            ..Self::behind(
-                since,
-                format!("waits for the source of {short_name}{details}"),
-            )
+            ..Self::behind(since, reason)
         }
     }
 
@@ -77,12 +74,8 @@ impl NodeVerdict {
     }
 
     pub(crate) fn of_ended(stream: &EndedStream) -> Self {
-        Self {
-            state: NodeState::Disconnected,
-            since: stream.disconnected_since(),
-            reason: Some(stream.reason().to_owned()),
-            waits_for_secrets: false,
-        }
+        let reason = Some(stream.reason().to_owned());
+        Self::new(NodeState::Disconnected, stream.disconnected_since(), reason)
     }
 
     pub(crate) fn of_node(node: &NodeStatus, types: &ResourceTypes) -> Self {
@@ -175,6 +168,7 @@ impl NodeVerdict {
         }
     }
 
+    /// The verdict from what was sent. A NACK comes first, and then the reasons for `behind`, of which the first one that applies counts.
     fn of_responses(stream: &StreamStatus, ty: &TypeStatus, types: &ResourceTypes) -> Self {
         if let Some(rejection) = ty.rejection() {
             let message = crate::nack::trimmed(rejection.message());
@@ -186,12 +180,7 @@ impl NodeVerdict {
             if names_files && !message.contains(NO_WATCH) {
                 reason += SECRET_FILES;
             }
-            return Self {
-                state: NodeState::Nacking,
-                since: rejection.since(),
-                reason: Some(reason),
-                waits_for_secrets: false,
-            };
+            return Self::new(NodeState::Nacking, rejection.since(), Some(reason));
         }
         if let Some(missing) = Self::of_missing_secrets(stream, ty) {
             return missing;
@@ -217,12 +206,7 @@ impl NodeVerdict {
             return None;
         }
         let (first, others) = secrets.split_first()?;
-        let (user_type, user) = &first.needed_by;
-        let mut details = format!(
-            " {}, which is not published, but the {} {user} needs it",
-            first.name,
-            type_name(user_type)
-        );
+        let mut details = not_published(&first.name, &first.needed_by);
         if !others.is_empty() {
             details += &format!("; and for {} more", others.len());
         }
@@ -239,19 +223,10 @@ impl NodeVerdict {
         if missing.type_url != *ty.type_url() {
             return None;
         }
-        let (user_type, user) = &missing.needed_by;
-        let details = format!(
-            " {}, which is not published, but the {} {user} needs it",
-            missing.name,
-            type_name(user_type)
-        );
+        let details = not_published(&missing.name, &missing.needed_by);
         let since = stream.unsettled_since()?;
-        Some(Self::waiting_for_source(
-            since,
-            ty,
-            &short_name(ty, types),
-            &details,
-        ))
+        let name = short_name(ty, types);
+        Some(Self::waiting_for_source(since, ty, &name, &details))
     }
 
     /// Each type can have its own source, and one without a publication answers nothing. A stream stays settled if it requests such a
@@ -278,12 +253,8 @@ impl NodeVerdict {
         if stream.generation().is_none() {
             return Some(Self::behind(since, UNPUBLISHED));
         }
-        Some(Self::waiting_for_source(
-            since,
-            ty,
-            &short_name(ty, types),
-            "",
-        ))
+        let name = short_name(ty, types);
+        Some(Self::waiting_for_source(since, ty, &name, ""))
     }
 
     /// A SotW client that reconnects does not name its resources, so it counts as waiting even if it has a version of a pending one.
@@ -297,12 +268,8 @@ impl NodeVerdict {
         let since = stream
             .unsettled_since()
             .unwrap_or_else(|| stream.connected_since());
-        Some(Self::waiting_for_source(
-            since,
-            ty,
-            &short_name(ty, types),
-            &details,
-        ))
+        let name = short_name(ty, types);
+        Some(Self::waiting_for_source(since, ty, &name, &details))
     }
 
     /// The first delayed update of a type.
@@ -348,6 +315,11 @@ fn waiting_hosts(stream: &StreamStatus) -> Option<String> {
         text += &format!(", and {} more", len - named.len());
     }
     Some(text)
+}
+
+fn not_published(name: &Name, (user_type, user): &(TypeUrl, Name)) -> String {
+    let user_type = type_name(user_type);
+    format!(" {name}, which is not published, but the {user_type} {user} needs it")
 }
 
 fn short_name(ty: &TypeStatus, types: &ResourceTypes) -> String {

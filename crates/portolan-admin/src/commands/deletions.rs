@@ -1,14 +1,13 @@
 //! Confirms the deletions that the guard has denied.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use portolan_cache::SnapshotCacheWriter;
 use portolan_core::GroupKey;
 use portolan_core::internal::LogLimit;
-use portolan_translator::{ConfirmError, DeletionId, PublishStatus, Publisher};
+use portolan_translator::{ConfirmError, DeletionId, Publisher};
 
 use super::CommandContext;
 use super::plan::{Plan, all_succeeded, fingerprint, nothing_to_do};
@@ -68,25 +67,16 @@ fn problem(error: ConfirmError) -> Problem {
 
 impl CommandContext {
     pub(super) fn plan_confirmation(&self, arguments: &Arguments) -> Result<Plan, Problem> {
-        let confirm = self
-            .commands
-            .as_ref()
-            .and_then(|commands| commands.confirm.as_ref());
-        let confirm = confirm
-            .filter(|_| self.fleet.origins.publishing.is_some())
-            .map(Arc::clone);
-        let confirm = confirm.ok_or_else(|| {
-            Problem::unsupported("the commands of this control plane have no publisher")
-        })?;
+        let (Some(confirm), Some(status)) = (
+            self.commands.as_ref().and_then(|it| it.confirm.clone()),
+            &self.fleet.origins.publishing,
+        ) else {
+            let text = "the commands of this control plane have no publisher";
+            return Err(Problem::unsupported(text));
+        };
         let mut deletions = Vec::new();
         let mut groups = Vec::new();
-        for problem in self
-            .fleet
-            .origins
-            .publishing
-            .iter()
-            .flat_map(PublishStatus::problems)
-        {
+        for problem in status.problems() {
             if let Some(id) = problem.deletion.filter(|_| arguments.covers(&problem.name)) {
                 deletions.push((problem.name.to_string(), id));
                 groups.push(AffectedGroup {

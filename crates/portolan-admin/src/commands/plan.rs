@@ -11,7 +11,6 @@ use super::CommandContext;
 use super::request::Signature;
 use crate::api::{AffectedGroup, CommandReport};
 use crate::groups::group_of;
-use crate::replica::Scope;
 use crate::reply::Problem;
 
 /// The number of groups whose commands wait for the store at the same time.
@@ -63,15 +62,9 @@ impl CommandContext {
 
     /// The warning for a command that other replicas do not follow.
     pub(super) fn only_this_replica(&self) -> Option<String> {
-        let others = self.fleet.others(Scope::Fleet);
-        let names: Vec<_> = others.iter().map(|replica| replica.name()).collect();
-        if names.is_empty() {
-            return None;
-        }
-
+        let names = self.histories.other_replicas()?;
         Some(format!(
-            "this command acts on one replica; repeat it on {}",
-            names.join(", ")
+            "this command acts on one replica; repeat it on {names}"
         ))
     }
 }

@@ -97,6 +97,7 @@ impl Arguments {
         }
     }
 
+    /// The first rule that the fields break. A field that the command would ignore is an error, like an unknown one.
     fn fault(&self, command: Command) -> Option<&'static str> {
         let targets = [self.group.is_some(), self.node.is_some(), self.all];
         let is_for_streams = matches!(command, Command::EndDelays | Command::ResendNacked);

@@ -36,12 +36,8 @@ impl CommandContext {
             .status(&group)
             .ok_or_else(|| Problem::unknown_group(&group))?;
         let has_other_streams = history.streams_without(&[to]) > 0;
-        if status.served == to
-            && !has_other_streams
-            && status
-                .rollback
-                .is_some_and(|rollback| rollback.until == until)
-        {
+        let has_same_end = status.rollback.is_some_and(|it| it.until == until);
+        if status.served == to && !has_other_streams && has_same_end {
             return Err(nothing_to_do(format!(
                 "{name} is already rolled back to {title}"
             )));
@@ -100,27 +96,19 @@ impl CommandContext {
     }
 
     fn plan_rollback_of_fleet(&self, arguments: &Arguments) -> Result<Plan, Problem> {
-        let to = match (
-            &arguments.to,
-            arguments.time.as_deref().map(humantime::parse_rfc3339),
-        ) {
+        let to = match (&arguments.to, &arguments.time) {
             (Some(label), _) => Revision::Label(label.clone()),
-            (_, Some(Ok(time))) => Revision::Time(time),
-            (_, Some(Err(_))) => {
-                return Err(Problem::invalid(
-                    "the time must have the form 2026-01-31T14:05:00Z",
-                ));
+            (None, Some(time)) => {
+                let text = "the time must have the form 2026-01-31T14:05:00Z";
+                let time = humantime::parse_rfc3339(time).map_err(|_| Problem::invalid(text))?;
+                Revision::Time(time)
             }
             (None, None) => {
-                return Err(Problem::invalid(
-                    "a rollback of all groups needs a label or a time",
-                ));
+                let text = "a rollback of all groups needs a label or a time";
+                return Err(Problem::invalid(text));
             }
         };
-        if arguments
-            .until
-            .is_some_and(|until| until != Until::Released)
-        {
+        if arguments.until.is_some_and(|end| end != Until::Released) {
             return Err(Problem::invalid(
                 "a rollback of all groups always lasts until it is released",
             ));
@@ -148,13 +136,9 @@ impl CommandContext {
             ));
         }
         let diff = match &preview.changed[..] {
-            [
-                GroupRollback {
-                    group, from, to, ..
-                },
-            ] => {
-                let history = self.histories.of(group)?;
-                let [from, to] = [from, to].map(|id| history.find(&id.to_string()).ok());
+            [only] => {
+                let history = self.histories.of(&only.group)?;
+                let [from, to] = [only.from, only.to].map(|id| history.find(&id.to_string()).ok());
                 let stand_in = to.and_then(Entry::as_nodes_had_it);
                 let ends = from.zip(stand_in.as_ref().or(to));
                 ends.map(|(from, to)| from.preview_to(to))
@@ -262,13 +246,12 @@ fn title(named: &Entry, sent: &Entry) -> String {
 
 fn not_previewed(history: &History, from: ConfigId, to: ConfigId) -> Option<String> {
     let streams = history.streams_without(&[from, to]);
-    if streams > 0 {
-        Some(format!(
-            "streams that have another configuration than this preview shows, and get {to} too: {streams}"
-        ))
-    } else {
-        None
+    if streams == 0 {
+        return None;
     }
+    Some(format!(
+        "streams that have another configuration than this preview shows, and get {to} too: {streams}"
+    ))
 }
 
 /// The reason why a target may not work on all nodes.

@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use portolan_core::internal::LogLimit;
-use portolan_steering::{ConfigId, FleetStatus, GroupStatus, HoldCause, Steering, SteeringError};
+use portolan_steering::{
+    ConfigId, FleetStatus, GroupStatus, Hold, HoldCause, Steering, SteeringError,
+};
 
 use super::CommandContext;
 use super::plan::{MAX_PARALLEL, Plan, all_succeeded, digest, fingerprint, nothing_to_do, problem};
@@ -100,31 +102,24 @@ impl CommandContext {
         &self,
         arguments: &Arguments,
     ) -> Result<Plan, Problem> {
-        let summary = format!(
-            "Send the quarantined resources of {} again",
-            arguments.describe_target()
-        );
-        let (mut plan, statuses) = self.plan_each(
-            Command::ReleaseQuarantine,
-            arguments,
-            summary,
-            &Resumed::default(),
-        )?;
+        let target = arguments.describe_target();
+        let summary = format!("Send the quarantined resources of {target} again");
+        let command = Command::ReleaseQuarantine;
+        let (mut plan, statuses) =
+            self.plan_each(command, arguments, summary, &Resumed::default())?;
         let mut sent = Vec::new();
         let mut warnings = Vec::new();
         for status in &statuses {
             let history = self.histories.of(&status.name)?;
             // The command sends the parts of the configurations that the nodes have, and these need not be the model.
-            let ids = [
-                Some(status.served),
-                status.rollout.as_ref().map(|rollout| rollout.to),
-            ];
-            let ids = ids.into_iter().flatten();
+            let canaries = status.rollout.as_ref().map(|rollout| rollout.to);
+            let ids = [status.served].into_iter().chain(canaries);
             let entries: Vec<_> = ids
                 .filter_map(|id| history.find(&id.to_string()).ok())
                 .collect();
             for part in &status.quarantine {
                 let versions = Vec::from_iter(entries.iter().map(|entry| entry.version_of(part)));
+                // `expect` covers these versions, so a quarantine that changes after the dry run refuses the command.
                 let url = &part.type_url;
                 let name = &part.name;
                 let host = &part.virtual_host;
@@ -170,11 +165,10 @@ impl CommandContext {
         let steering = self.steering()?;
         let is_for_all = arguments.all;
         let statuses = match &arguments.group {
-            Some(group) => vec![
-                steering
-                    .status(group)
-                    .ok_or_else(|| Problem::unknown_group(group))?,
-            ],
+            Some(group) => {
+                let status = steering.status(group);
+                vec![status.ok_or_else(|| Problem::unknown_group(group))?]
+            }
             None => steering.statuses().collect(),
         };
         let selected = statuses.into_iter().filter_map(|status| {
@@ -192,11 +186,8 @@ impl CommandContext {
         let fleet = steering.fleet_status();
         // The rollback of the fleet outlasts the groups of this replica, and so does an unreadable record of it.
         let is_fleet_held = || {
-            fleet.rollback.is_some()
-                || steering
-                    .holds()
-                    .iter()
-                    .any(|hold| hold.cause == HoldCause::StoreFailed)
+            let has_failed = |hold: &Hold| hold.cause == HoldCause::StoreFailed;
+            fleet.rollback.is_some() || steering.holds().iter().any(has_failed)
         };
         if groups.is_empty() && !(is_for_all && command == Command::Release && is_fleet_held()) {
             return Err(nothing);
@@ -225,14 +216,8 @@ impl CommandContext {
         let names: Vec<_> = names.collect();
         let resumed = resumed.clone();
         let action = move |signature: Signature| async move {
-            let has_effect = give_all(
-                signature.sign(&steering),
-                command,
-                names,
-                is_for_all,
-                &resumed,
-            )
-            .await?;
+            let signed = signature.sign(&steering);
+            let has_effect = give_all(signed, command, names, is_for_all, &resumed).await?;
             if has_effect { Ok(()) } else { Err(nothing) }
         };
         let mut plan = self.new_plan(summary, groups, action);
@@ -311,11 +296,7 @@ fn effect(command: Command, status: &GroupStatus, resumed: &Resumed) -> Option<S
             let mut reasons: Vec<_> = holds.map(|hold| hold.reason.as_str()).collect();
             // The resources of one change are held for the same reason.
             reasons.dedup();
-            if !reasons.is_empty() {
-                Some(LogLimit::cut(reasons.join("; ")))
-            } else {
-                None
-            }
+            (!reasons.is_empty()).then(|| LogLimit::cut(reasons.join("; ")))
         }
         _ => {
             let rollout = status.rollout.as_ref()?;
@@ -327,12 +308,9 @@ fn effect(command: Command, status: &GroupStatus, resumed: &Resumed) -> Option<S
                     rollout.to, status.served
                 )
             };
-            let step = rollout.step;
-            let steps = rollout.steps;
-            let acked = rollout.acked;
-            let nacked = rollout.nacked;
             Some(format!(
-                "{effect}; now in step {step} of {steps}, {acked} ACKed, {nacked} NACKed"
+                "{effect}; now in step {} of {}, {} ACKed, {} NACKed",
+                rollout.step, rollout.steps, rollout.acked, rollout.nacked
             ))
         }
     }
@@ -359,17 +337,17 @@ fn companions(
     };
     let is_companion =
         |other: &GroupStatus| other.name != own.name && shared(command, other) == Some(id);
-    let groups = steering
-        .statuses()
-        .filter(is_companion)
-        .filter_map(|status| {
-            let effect = effect(command, &status, resumed)?;
-            let name = status.name;
-            Some(AffectedGroup { name, effect })
-        });
-    groups.collect()
+    let affected = |status: GroupStatus| {
+        let effect = effect(command, &status, resumed)?;
+        let name = status.name;
+        Some(AffectedGroup { name, effect })
+    };
+    let companions = steering.statuses().filter(is_companion);
+    companions.filter_map(affected).collect()
 }
 
+/// Gives the command to the fleet, and then to each group that still needs it, with the configuration that it may send.
+///
 /// Returns whether anything happened.
 async fn give_all(
     steering: Steering,

@@ -12,6 +12,7 @@ use crate::groups::group_of;
 use crate::reply::Problem;
 
 impl CommandContext {
+    /// Plans `end-delays` or `resend-nacked`. The action only reaches the nodes that the plan has counted.
     pub(super) fn plan_for_streams(
         &self,
         command: Command,
@@ -36,9 +37,8 @@ impl CommandContext {
         for node in xds.status().nodes() {
             if is_meant(&node) && node.types().any(is_affected) {
                 ids.insert(node.id().to_owned());
-                *groups
-                    .entry(group_of(&node).unwrap_or_default().to_owned())
-                    .or_default() += 1;
+                let group = group_of(&node).unwrap_or_default();
+                *groups.entry(group.to_owned()).or_default() += 1;
             }
         }
         let (lack, summary) = if ends_delays {
@@ -52,18 +52,13 @@ impl CommandContext {
         let nothing = nothing_to_do(format!("{target} has no {lack} on this replica"));
         if ids.is_empty() {
             self.check_group(arguments)?;
-            return Err(
-                match arguments
-                    .node
-                    .as_ref()
-                    .filter(|id| xds.status().node(id).is_none())
-                {
-                    Some(_) => {
-                        Problem::not_found(format!("{target} is not connected to this replica"))
-                    }
-                    None => nothing,
-                },
-            );
+            if let Some(id) = &arguments.node
+                && xds.status().node(id).is_none()
+            {
+                let text = format!("{target} is not connected to this replica");
+                return Err(Problem::not_found(text));
+            }
+            return Err(nothing);
         }
         let groups = groups.into_iter().map(|(name, nodes)| AffectedGroup {
             name,
@@ -79,8 +74,10 @@ impl CommandContext {
                         && (group.is_none() || stream.group() == group.as_deref())
                 })
             } else {
+                // This call selects by node and cannot check the group. A further re-send only repeats what a stream was sent before.
                 xds.resend_nacked(|node| ids.contains(node.id()))
             };
+            // The delays or NACKs can have ended since the plan was made.
             if streams == 0 { Err(nothing) } else { Ok(()) }
         };
         let mut plan = self.new_plan(format!("{summary} {target}"), groups.collect(), action);

@@ -36,9 +36,12 @@ struct LastResults {
 
 #[derive(Debug)]
 struct Search {
+    /// The snapshots that were searched. The result stays valid while the group has these.
     newest: ValueId,
     configurations: Vec<ValueId>,
+    /// The clusters that get requests, and have no endpoints.
     clusters: SharedNames,
+    /// `None` if there are no such clusters.
     diagnosis: Option<Diagnosis>,
 }
 
@@ -50,6 +53,7 @@ impl EmptyClusters {
         };
         let references = origins.xds.references();
         let mut known = lock(&self.0);
+        // Results move back from `earlier` when they are used, so those of replaced sets and deleted groups end with this call.
         let mut earlier = std::mem::take(&mut *known);
         let mut changed = HashSet::new();
         for (group, newest) in store.snapshots() {
@@ -96,6 +100,7 @@ impl EmptyClusters {
             };
             known.by_group.insert(group, search);
         }
+        // The publications only show when the problem began, so only the groups with a new result need them.
         for (group, publications) in store.publications_of(&changed) {
             if let Some(search) = known.by_group.get_mut(&group) {
                 let last = earlier.by_group.remove(&group);

@@ -42,23 +42,17 @@ impl UnreportedClusters {
                 let earlier = known.by_set.remove(&clusters.id());
                 earlier.unwrap_or_else(|| StatusRegistry::unreported_clusters(clusters))
             });
-            let mut reason = match names.first() {
-                Some(first) => format!(
-                    "Envoy reports no load for the ORIGINAL_DST cluster {:?}",
-                    first.as_str()
-                ),
-                None => continue,
+            let Some(first) = names.first().map(Name::as_str) else {
+                continue;
             };
+            let mut reason =
+                format!("Envoy reports no load for the ORIGINAL_DST cluster {first:?}");
             if names.len() > 1 {
                 reason += &format!(" and {} more", names.len() - 1);
             }
             let since = known.since.get(&group).copied().unwrap_or(now);
-            let diagnosis = Diagnosis::new(
-                DiagnosisKind::UnreportedLoad,
-                "unreported_load",
-                &reason,
-                since,
-            );
+            let kind = DiagnosisKind::UnreportedLoad;
+            let diagnosis = Diagnosis::new(kind, "unreported_load", &reason, since);
             diagnoses.push(diagnosis.in_group(&group));
             seen.since.insert(group, since);
         }

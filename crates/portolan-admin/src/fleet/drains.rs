@@ -121,13 +121,10 @@ impl Drains {
 
         // The cache has no publication for the canaries.
         if let Some(steering) = &origins.steering {
-            let mut rolling_out = BTreeSet::new();
-            for diagnosis in diagnoses
+            let rollouts = diagnoses
                 .iter()
-                .filter(|diagnosis| diagnosis.kind == DiagnosisKind::Progress)
-            {
-                rolling_out.extend(diagnosis.group.clone());
-            }
+                .filter(|it| it.kind == DiagnosisKind::Progress);
+            let mut rolling_out = BTreeSet::from_iter(rollouts.filter_map(|it| it.group.clone()));
             for (name, group) in groups.iter() {
                 // This rollout may have ended since the last call.
                 if group.rollout.is_some() {
@@ -166,10 +163,7 @@ impl GroupDrains {
         drain_time: Duration,
         comparisons: &mut Comparisons,
     ) {
-        for pair in publications.windows(2) {
-            let [old, new] = pair else {
-                continue;
-            };
+        for [old, new] in publications.array_windows() {
             if let Some(published) = new.published()
                 && new.generation() > self.examined
             {

@@ -13,6 +13,7 @@ use crate::replica::Scope;
 
 pub(super) fn of(body: &[u8], fleet: &Fleet, scope: Scope, diagnoses: &[Diagnosis]) -> HeaderValue {
     let mut hasher = DefaultHasher::new();
+    // The first field of the body is the time of the reading, which must not change the tag.
     let after_time = body.splitn(2, |byte| *byte == b',').nth(1);
     after_time.hash(&mut hasher);
     // Another replica reads only the body.

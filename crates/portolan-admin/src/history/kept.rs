@@ -16,13 +16,9 @@ impl History {
 
     /// The number of streams that keep none of these configurations.
     pub(crate) fn streams_without(&self, configs: &[ConfigId]) -> usize {
-        let mut streams = 0;
-        for (config, count) in &self.kept {
-            if !config.is_some_and(|config| configs.contains(&config)) {
-                streams += count;
-            }
-        }
-        streams
+        let is_listed = |config: &Option<ConfigId>| config.is_some_and(|id| configs.contains(&id));
+        let others = self.kept.iter().filter(|(config, _)| !is_listed(config));
+        others.map(|(_, streams)| streams).sum()
     }
 
     /// The configuration that most streams would lose by a rollback to `target`, or else the served one.

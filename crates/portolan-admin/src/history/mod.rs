@@ -88,17 +88,14 @@ impl Histories {
     }
 
     pub(crate) fn of(&self, group: &str) -> Result<History, Problem> {
-        let published = self
-            .store
-            .as_ref()
-            .and_then(|store| store.configurations(group));
+        let store = self.store.as_ref();
+        let published = store.and_then(|store| store.configurations(group));
         let published = published.unwrap_or_default();
         let steering = self.steering.as_ref();
-        let ack_statuses = steering
-            .map(|steering| steering.ack_statuses(group))
-            .unwrap_or_default();
+        let ack_statuses = steering.map_or_else(Vec::new, |it| it.ack_statuses(group));
         let placement = steering.and_then(|steering| steering.placement(group));
-        let steered = self.steering.as_ref().and_then(|steering| {
+        // Steering has no status for a group without a model. The cache then provides the history.
+        let steered = steering.and_then(|steering| {
             let status = steering.status(group)?;
             Some(Entry::all_steered(
                 steering,
@@ -107,20 +104,15 @@ impl Histories {
                 &published,
             ))
         });
-        let kept = self
-            .steering
-            .as_ref()
-            .map(|steering| steering.kept_configs(group));
+        let kept = steering.map_or_else(BTreeMap::new, |it| it.kept_configs(group));
         let changes = match steering {
             Some(steering) if steered.is_some() => steering.model_changes(group),
             _ => listing::published_changes(&published),
         };
         let history = History {
             changes,
-            periods: steering
-                .map(|steering| steering.served_periods(group))
-                .unwrap_or_default(),
-            kept: kept.unwrap_or_default(),
+            periods: steering.map_or_else(Vec::new, |it| it.served_periods(group)),
+            kept,
             name: group.to_owned(),
             ack_statuses,
             other_model: placement.and_then(|placement| placement.other_model),
@@ -129,10 +121,9 @@ impl Histories {
             entries: steered.unwrap_or_else(|| Entry::all_published(group, &published)),
         };
         if history.entries.is_empty() {
-            Err(Problem::unknown_group(group))
-        } else {
-            Ok(history)
+            return Err(Problem::unknown_group(group));
         }
+        Ok(history)
     }
 }
 
@@ -175,16 +166,10 @@ impl History {
             "previous" => Some(self.previous()?),
             _ => None,
         };
-        let by_id = || {
-            self.entries
-                .iter()
-                .find(|entry| entry.json.id.to_string() == name)
-        };
-        let by_stand_in = || {
-            let is_meant = |id: ConfigId| id.to_string() == name;
-            let mut entries = self.entries.iter();
-            entries.find(|entry| entry.stand_in().is_some_and(is_meant))
-        };
+        let is_named = |id: ConfigId| id.to_string() == name;
+        let entries = || self.entries.iter();
+        let by_id = || entries().find(|entry| is_named(entry.json.id));
+        let by_stand_in = || entries().find(|entry| entry.stand_in().is_some_and(is_named));
         if let Some(entry) = by_role.or_else(by_id).or_else(by_stand_in) {
             return Ok(entry);
         }
@@ -192,18 +177,13 @@ impl History {
             entry.json.label.as_deref() == Some(name)
                 || (name.len() >= MIN_PREFIX && entry.json.id.to_string().starts_with(name))
         };
-        if !self.entries.iter().any(|entry| is_meant(&entry))
-            && let Some(id) = self.served_elsewhere(name)
-        {
-            return Err(self.lacks_content(id));
-        }
-        let mut meant = Vec::from_iter(self.entries.iter().filter(is_meant));
+        let mut meant = Vec::from_iter(entries().filter(is_meant));
         if meant.is_empty() {
-            meant.extend(
-                self.entries
-                    .iter()
-                    .filter(|entry| self.had_label(entry, name)),
-            );
+            if let Some(id) = self.served_elsewhere(name) {
+                return Err(self.lacks_content(id));
+            }
+            // The earlier labels of a configuration only count if no entry has that label now.
+            meant.extend(entries().filter(|entry| self.had_label(entry, name)));
         }
         let name = portolan_core::internal::LogLimit::cut(name);
         let group = &self.name;
@@ -345,6 +325,7 @@ impl Entry {
         entries
     }
 
+    /// See [`ConfigAckStatus::stand_in`].
     fn stand_in(&self) -> Option<ConfigId> {
         self.ack_status?.stand_in
     }

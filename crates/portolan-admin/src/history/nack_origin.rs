@@ -4,6 +4,14 @@
 //! the resource is harmless. The search therefore starts at what the nodes last ran, and takes the first change after that.
 //! But if `y` changes the message of the NACK, it has repaired `x` or added a fault, so the search takes `y`.
 //! The repair can also have uncovered a second fault of `x`, so the result names `x` too.
+//!
+//! A *position* is an index into the rows, which are newest first. In the example, a node that has stayed connected has these:
+//!
+//! | position | row | name | meaning |
+//! |--:|---|---|---|
+//! | 0 | `y` | `assigned` | the configuration that the node should have. Newer rows cannot have caused its NACK |
+//! | 1 | `x` | `first_nacked` | the newest row at the start of its NACK |
+//! | 2 | `a` | `last_ran` | the row that the nodes ran before that |
 
 use std::cmp::Reverse;
 
@@ -64,38 +72,47 @@ impl History {
         }
     }
 
-    /// Positions count from the newest row.
+    /// `None` if the stored rows do not show the change.
     fn origin(&self, rows: &[Row<'_>], nack: &SeenNack) -> Option<Origin> {
         let assigned = rows
             .iter()
             .position(|row| Some(row.entry.json.id) == nack.assigned)?;
-        let suspects = Suspects::of(rows[assigned].entry, nack)?;
+        let nacked = NackedNames::of(rows[assigned].entry, nack)?;
         let first_nacked = (assigned..rows.len()).find(|at| rows[*at].since() <= nack.since)?;
-        // A node that has connected since cannot tell when its NACK began, as after a restart of the control plane.
-        let is_witness = nack.connected_at <= rows[first_nacked].since();
-        let last_ran = self.last_ran(rows, first_nacked, is_witness);
-        let mut changes = Vec::new();
-        for (position, row) in rows.iter().enumerate().skip(assigned) {
-            let is_unacked = position <= first_nacked
-                || (last_ran.is_some_and(|ran| position < ran) && !row.entry.was_only_acked());
-            if !is_unacked && !changes.is_empty() {
-                break;
-            }
-            // The change can be in a configuration that is no longer stored.
-            let Some(replaced) = self.replaced_entry(row, rows.get(position + 1)) else {
-                break;
-            };
-            let changed = suspects.count_changed(replaced, row.entry);
-            if is_unacked && changed > 0 {
+        // A node that has connected since cannot tell when its NACK began, as after a restart of the control plane. An older one has
+        // ACKed this type in the row before, even if it NACKed another type there.
+        let nacked_rows = if nack.connected_at <= rows[first_nacked].since() {
+            NackedRows::Count
+        } else {
+            NackedRows::AreSkipped
+        };
+        let last_ran = self.last_ran(rows, first_nacked, nacked_rows);
+        let is_unacked = |position: usize| {
+            let is_after_last_ran = last_ran.is_some_and(|ran| position < ran);
+            position <= first_nacked
+                || (is_after_last_ran && !rows[position].entry.was_only_acked())
+        };
+        // The number of NACKed resources that each row has changed. It ends at a row whose predecessor is no longer stored.
+        let mut counts = (assigned..rows.len()).map_while(|position| {
+            let row = &rows[position];
+            let replaced = self.replaced_entry(row, rows.get(position + 1))?;
+            Some((position, nacked.count_changed(replaced, row.entry)))
+        });
+        let (newest, changed) = counts.find(|(_, changed)| *changed > 0)?;
+        if !is_unacked(newest) {
+            // A new node rejects what others have run since this change. Any of the resources can be the invalid one, so the change
+            // must cover each. No earlier row is known to work for this node, so none is offered as a rollback target.
+            return (changed == nack.resources.len()).then_some(Origin {
+                position: newest,
+                first: None,
+                other_changes: 0,
+                accepted: None,
+            });
+        }
+        let mut changes = vec![newest];
+        for (position, changed) in counts.take_while(|(position, _)| is_unacked(*position)) {
+            if changed > 0 {
                 changes.push(position);
-            } else if changed > 0 {
-                // A new node rejects what others have run since this change. The change must cover each suspect.
-                return (changed == nack.resources.len()).then_some(Origin {
-                    position,
-                    first: None,
-                    other_changes: 0,
-                    accepted: None,
-                });
             }
         }
         let oldest = *changes.last()?;
@@ -103,9 +120,9 @@ impl History {
         let precedes_message = |at: &usize| rows[*at].since() <= nack.message_since;
         let renewed = changes.iter().copied().find(precedes_message);
         // A rollback replaces all types, so its target must not have a NACK of another type either. Only steering records those.
-        let accepted = self.last_ran(rows, oldest, false).filter(|_| self.steered);
+        let accepted = self.last_ran(rows, oldest, NackedRows::AreSkipped);
         let accepted = accepted.map(|ran| rows[ran].entry).filter(|ran| {
-            !ran.json.denied && suspects.count_changed(ran, rows[assigned].entry) > 0
+            self.steered && !ran.json.denied && nacked.count_changed(ran, rows[assigned].entry) > 0
         });
         let position = renewed.filter(|_| has_new_message).unwrap_or(oldest);
         Some(Origin {
@@ -116,33 +133,45 @@ impl History {
         })
     }
 
-    /// The row that the nodes ran before this one. A witness has ACKed the type in question there, even if it NACKed another one.
-    fn last_ran(&self, rows: &[Row<'_>], position: usize, is_witness: bool) -> Option<usize> {
+    /// The row that the nodes ran before this one. Without steering, all nodes got each row.
+    fn last_ran(&self, rows: &[Row<'_>], position: usize, nacked: NackedRows) -> Option<usize> {
         let mut older = position + 1..rows.len();
         if !self.steered {
             return older.next();
         }
         let own = rows[position].entry.json.id;
         let mut served = self.served_before(rows, position);
-        let id = served.find(|id| *id != own && (is_witness || !self.was_only_nacked(*id)))?;
+        let counts = |id| nacked == NackedRows::Count || !self.was_only_nacked(id);
+        let id = served.find(|id| *id != own && counts(*id))?;
         older.find(|at| rows[*at].entry.json.id == id)
     }
 }
 
+/// Whether the nodes count as having run the configurations that they have only NACKed.
+#[derive(Clone, Copy, PartialEq)]
+enum NackedRows {
+    Count,
+    AreSkipped,
+}
+
+/// See the fields of [`NackJson`].
 struct Origin {
+    /// The change that has caused the present message.
     position: usize,
     /// The first rejected change, unless it is at `position`.
     first: Option<usize>,
     other_changes: usize,
+    /// A target for a rollback: nodes have run it, it was not rolled back itself, and it has another version of a NACKed resource.
     accepted: Option<ConfigId>,
 }
 
-struct Suspects<'a> {
+/// The resources of which at least one is invalid.
+struct NackedNames<'a> {
     type_url: &'a TypeUrl,
     names: &'a [String],
 }
 
-impl<'a> Suspects<'a> {
+impl<'a> NackedNames<'a> {
     /// `None` for endpoints and secrets, which are no part of a configuration.
     fn of(assigned: &'a Entry, nack: &'a SeenNack) -> Option<Self> {
         let mut urls = assigned.snapshot.sets().map(|(url, _)| url);

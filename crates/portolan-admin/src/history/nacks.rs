@@ -31,6 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) struct SeenNack {
     #[serde(rename = "type")]
     pub(super) type_name: String,
+    /// The configuration that these nodes should have.
     pub(super) assigned: Option<ConfigId>,
     #[serde(flatten)]
     pub(super) message: NackReasonJson,
@@ -78,7 +79,7 @@ pub(super) async fn get(
         let histories = &histories;
         completed.push(async move {
             if position < MAX_INSPECTED {
-                nack.resources = histories.suspects(&sample, &nack.message.reason).await;
+                nack.resources = histories.nacked_names(&sample, &nack.message.reason).await;
             }
             nack
         });
@@ -143,7 +144,7 @@ impl Histories {
     }
 
     /// The resources of which at least one is invalid.
-    async fn suspects(&self, sample: &Sample, message: &str) -> Vec<String> {
+    async fn nacked_names(&self, sample: &Sample, message: &str) -> Vec<String> {
         let inspected = timeout(PATIENCE, self.fleet.xds.status().inspect(&sample.node)).await;
         let inspected = inspected.unwrap_or_default();
         let streams = inspected

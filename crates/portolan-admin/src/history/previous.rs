@@ -34,11 +34,12 @@ impl History {
             )));
         };
         let mut entries = self.entries.iter();
-        let by_id = entries.clone().find(|entry| entry.json.id == best);
-        let entry = by_id.or_else(|| entries.find(|entry| entry.stand_in() == Some(best)));
+        let by_stand_in = || entries.find(|entry| entry.stand_in() == Some(best));
+        let entry = self.entry(best).or_else(by_stand_in);
         entry.ok_or_else(|| self.lacks_content(best))
     }
 
+    /// Among the configurations that all nodes were assigned: tested ones first, then those without a NACK, then the most recent one.
     fn best_before(&self, model: ConfigId) -> Option<ConfigId> {
         // A node that NACKs all recent configurations must not send the group back to the time before them.
         let is_nack_lasting = self
@@ -48,7 +49,7 @@ impl History {
         let rank = |past: &ConfigAckStatus| {
             // For the nodes, the removal of a quarantined change from the source changes nothing.
             let is_model = past.id == model || past.stand_in == Some(model);
-            let is_entry = self.entries.iter().any(|entry| entry.json.id == past.id);
+            let is_entry = self.entry(past.id).is_some();
             if is_model || past.is_denied || !(is_entry || past.is_in_record) {
                 return None;
             }
