@@ -214,17 +214,22 @@ const firstOf = (items, show, total = items.length) => [
 ];
 
 /**
- * One card for each NACK that the server has traced.
+ * One card for each NACK that the server has traced, and one for the other NACKing nodes.
  * @param {Group} group
  * @param {FleetNode[]} nodes The NACKing ones.
  */
 function nackCards(group, nodes) {
   if (nodes.length === 0) return [];
   const nacks = group.history?.nacks ?? [];
-  if (nacks.length > 0) return nacks.map((nack) => nackCard(group, nack));
-  // The nodes can be on a replica that has not reported the details.
-  const head = nackHead(group, nodes.length, nodes[0].since);
-  return [card(head, { Cause: reasons(nodes, nackMessage), "Next step": [h("p", CORRECT), checkStep(group)] })];
+  const cards = nacks.map((nack) => nackCard(group, nack));
+  // Further nodes can be on a replica that has not reported the details.
+  const traced = nacks.reduce((sum, { node_count }) => sum + node_count, 0);
+  const messages = nacks.flatMap((nack) => nack.reasons.map(({ reason }) => tidyNack(reason)));
+  const others = nodes.filter(({ reason }) => !messages.some((message) => reason.startsWith(message)));
+  if (traced >= nodes.length || others.length === 0) return cards;
+  const head = nackHead(group, others.length, others[0].since);
+  const next = [h("p", CORRECT), checkStep(group)];
+  return [...cards, card(head, { Cause: reasons(others, nackMessage), "Next step": next })];
 }
 
 /**
