@@ -81,7 +81,8 @@ impl History {
         let first_nacked = (assigned..rows.len()).find(|at| rows[*at].since() <= nack.since)?;
         // A node that has connected since cannot tell when its NACK began, as after a restart of the control plane. An older one has
         // ACKed this type in the row before, even if it NACKed another type there.
-        let nacked_rows = if nack.connected_at <= rows[first_nacked].since() {
+        let has_seen_start = nack.connected_at <= rows[first_nacked].since();
+        let nacked_rows = if has_seen_start {
             NackedRows::Count
         } else {
             NackedRows::AreSkipped
@@ -121,8 +122,13 @@ impl History {
         let renewed = changes.iter().copied().find(precedes_message);
         // A rollback replaces all types, so its target must not have a NACK of another type either. Only steering records those.
         let accepted = self.last_ran(rows, oldest, NackedRows::AreSkipped);
+        // A rollback also reaches the nodes that do not NACK, and must not take the later edits from them that they have ACKed.
+        let has_later_ack = rows[assigned..oldest].iter().any(|row| row.entry.has_ack());
         let accepted = accepted.map(|ran| rows[ran].entry).filter(|ran| {
-            self.steered && !ran.json.denied && nacked.count_changed(ran, rows[assigned].entry) > 0
+            // A node that has connected since may have NACKed that row itself. For an older one, a NACK there has ended.
+            let may_have_fault = !has_seen_start && ran.json.was_nacked;
+            let is_safe = self.steered && !has_later_ack && !ran.json.denied && !may_have_fault;
+            is_safe && nacked.count_changed(ran, rows[assigned].entry) > 0
         });
         let position = renewed.filter(|_| has_new_message).unwrap_or(oldest);
         Some(Origin {
@@ -193,6 +199,10 @@ impl<'a> NackedNames<'a> {
 }
 
 impl Entry {
+    fn has_ack(&self) -> bool {
+        self.ack_status.is_some_and(|past| past.has_ack)
+    }
+
     fn was_only_acked(&self) -> bool {
         self.ack_status
             .is_some_and(|past| past.has_ack && !past.has_nack)

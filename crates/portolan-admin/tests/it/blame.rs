@@ -91,6 +91,17 @@ impl Plane {
         self.bed.json_when(HISTORY, is_acked).await;
     }
 
+    /// The history once steering has recorded an ACK and a NACK of the newest configuration.
+    async fn answered_both_ways(&self) -> Value {
+        let has_both = |history: &Value| {
+            let newest = &history["entries"][0];
+            newest["reached"] == "some" && newest["was_nacked"] == true
+        };
+        self.bed.json_when(HISTORY, has_both).await;
+        // A response reads its NACKs before its entries, so only the next one is sure to have them.
+        self.bed.json(HISTORY).await
+    }
+
     /// The history once its newest NACK has this message.
     async fn nacked(&self, message: &str) -> Value {
         let has_message = |history: &Value| {
@@ -144,6 +155,55 @@ async fn the_rollback_for_a_nack_skips_a_configuration_with_a_nack_of_another_ty
     for (position, edit) in [route_edit, listener_edit].iter().enumerate() {
         assert_eq!(&history["nacks"][position]["changed_in"]["id"], edit);
         assert_eq!(history["nacks"][position]["accepted"], good);
+    }
+}
+
+#[tokio::test]
+async fn no_rollback_is_suggested_that_would_undo_later_edits_which_other_nodes_run() {
+    let plane = Plane::start(Steering::builder());
+    let good = plane.publish(80, "/");
+    plane.join("healthy").await;
+    let errors = plane.join("faulty").await;
+    plane.acked().await;
+    errors.set(&ROUTE, "missing file");
+    plane.publish(80, "/page");
+    let first = &plane.answered_both_ways().await["nacks"][0];
+    assert_eq!(first["accepted"], good);
+    plane.publish(80, "/blocked");
+    let later = &plane.answered_both_ways().await["nacks"][0];
+    assert_eq!(later["changed_in"], first["changed_in"]);
+    assert_eq!(later["accepted"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_nacked_configuration_is_not_suggested_for_a_node_that_has_connected_since() {
+    let plane = Plane::start(Steering::builder());
+    plane.publish(80, "/");
+    plane.join("healthy").await;
+    plane.acked().await;
+    for prefix in ["/page", "/later"] {
+        plane.publish(80, prefix);
+        sleep(Duration::from_millis(2)).await;
+        // The node restarts after each edit, and its stream ends with the iteration.
+        let mut client = connect(&plane.bed.xds, &format!("faulty{prefix}"), "edge").await;
+        client.subscribe(&ROUTE, &["r"]);
+        let response = client.next().await.unwrap();
+        client.nack(&response, prefix);
+        plane.answered_both_ways().await;
+        let is_only_nack = |history: &Value| {
+            let nack = &history["nacks"][0];
+            nack["node_count"] == 1
+                && nack["reasons"][0]["nodes"][0] == format!("faulty{prefix}")
+                && nack["resources"] == json!(["r"])
+        };
+        let history = plane.bed.json_when(HISTORY, is_only_nack).await;
+        let before = &history["entries"][1];
+        let expected = if prefix == "/page" {
+            &before["id"]
+        } else {
+            &Value::Null
+        };
+        assert_eq!(&history["nacks"][0]["accepted"], expected, "{history}");
     }
 }
 
