@@ -4,7 +4,6 @@
 //! group, which is one that the publisher of this replica does not translate. A task reads these, and the query only looks them up.
 //! Most programs never need the list, so the task starts with [`Groups::start_reading_records`], and then runs until the groups end.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -12,8 +11,8 @@ use portolan_core::internal::lock;
 use tokio::time::sleep;
 
 use super::Groups;
+use super::unfollowed::{ReadRecord, Reader};
 use crate::configuration::ConfigId;
-use crate::decisions::Decisions;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
@@ -25,33 +24,6 @@ pub struct RecordedGroup {
     pub name: String,
     /// Whether the record has had the model of the query. Only known while the publisher does not translate the group.
     pub has_had_model: bool,
-}
-
-/// The records of the unfollowed groups. Only the reader changes `records`, so they are empty until it runs.
-#[derive(Debug, Default)]
-pub(super) struct Unfollowed {
-    reader: Reader,
-    /// They lag behind the listing by up to one round of the reader. An entry stays as it is once its group is followed.
-    records: BTreeMap<String, ReadRecord>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Reader {
-    #[default]
-    NotStarted,
-    Running,
-}
-
-#[derive(Debug)]
-struct ReadRecord {
-    revision: u64,
-    decisions: Decisions,
-}
-
-impl ReadRecord {
-    fn has_had(&self, model: ConfigId) -> bool {
-        self.decisions.model == Some(model) || self.decisions.history.has_had(model)
-    }
 }
 
 impl Groups {

@@ -6,7 +6,7 @@
 //!
 //! A standby has served each of its models, so it has no such doubt. A node that has missed some changes does not move its base.
 
-use super::Difference;
+use super::difference::Difference;
 use crate::configuration::ConfigId;
 use crate::decisions::DecisionChange;
 use crate::group::state::GroupState;

@@ -7,16 +7,16 @@
 //! |---|---|
 //! | `new_nodes` | Does a new node get the model or the base? |
 //! | `base` | Has the base ever reached all nodes? |
+//! | `difference` | Does the claim of a node distinguish two configurations? |
 //!
 //! A client chooses its claims. So they only decide between two configurations that this replica has chosen, and they take no
 //! configuration from a running node that is no canary and has arrived with it.
 
 mod base;
+mod difference;
 mod new_nodes;
 
 use std::time::Duration;
-
-use portolan_core::Resource;
 
 use self::base::Base;
 use self::new_nodes::NewNodes;
@@ -109,32 +109,6 @@ impl CatchUp {
 
     fn has_questions(&self) -> bool {
         self.new_nodes.is_some() || matches!(self.base, Base::Doubtful(_))
-    }
-}
-
-/// The resources that one of two configurations lacks, or has in another version.
-///
-/// A claim only shows which of the two a node has if the node subscribes to such a resource. A SotW client gets no response for a
-/// change of other resources than its own, so it reports the older version for ever. A delta client with such a subscription fits
-/// both configurations, and counts as having the served one.
-#[derive(Debug, Default)]
-struct Difference(Vec<Resource>);
-
-impl Difference {
-    /// Empty if this replica lacks one of the configurations.
-    fn between(state: &GroupState, one: ConfigId, other: ConfigId) -> Self {
-        let archive = &state.archive;
-        let (Some(one), Some(other)) = (archive.filled(one), archive.filled(other)) else {
-            return Self::default();
-        };
-        let mut resources = state.settings.types.changed(&one, &other);
-        resources.extend(state.settings.types.changed(&other, &one));
-        Self(resources)
-    }
-
-    fn concerns(&self, stream: &Stream) -> bool {
-        let mut resources = self.0.iter();
-        resources.any(|resource| stream.subscriptions.includes(resource))
     }
 }
 

@@ -5,8 +5,8 @@
 //! A standby also has `v2`, which has passed its rollout on the active replica. After a failover, one node that was away arrives with
 //! `v1`, and the others with `v2`. Here a new pod must get `v2`, because `v1` may lead to backends that no longer exist.
 
-use super::Difference;
 use super::base::Base;
+use super::difference::Difference;
 use crate::configuration::ConfigId;
 use crate::group::state::GroupState;
 use crate::group::stream::Kept;
