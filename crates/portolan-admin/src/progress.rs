@@ -243,10 +243,7 @@ impl ProgressJson {
             }
         }
         let has_answered = |stream: &StreamStatus| stream.answer_to(changed).is_some();
-        let is_sent = |stream: &StreamStatus| {
-            let has_loaded = !stream.has_own_numbers() && stream.generation() >= Some(changed);
-            has_loaded || has_answered(stream)
-        };
+        let is_sent = |stream: &StreamStatus| stream.has_loaded(changed);
 
         let worst = verdicts.into_iter().max_by_key(|verdict| verdict.state);
         if let Some(worst) = worst

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use portolan_core::TypeUrl;
-use portolan_core::internal::ValueId;
+use portolan_core::internal::{ForeignTypes, ValueId};
 
 use super::composite::Composite;
 use super::memo::Memo;
@@ -14,7 +14,7 @@ pub(super) struct Routes {
     /// All parts in use, sorted.
     used: Box<[usize]>,
     /// By index of the part.
-    foreign_types: Vec<Arc<Vec<TypeUrl>>>,
+    foreign_types: Vec<Option<Arc<ForeignTypes>>>,
     composites: Memo<Box<[Option<ValueId>]>, Composite>,
 }
 
@@ -24,14 +24,8 @@ impl Routes {
         let mut used: Vec<_> = parts.flatten().copied().collect();
         used.sort_unstable();
         used.dedup();
-        let mut foreign_types = Vec::new();
-        for part in 0..=used.last().copied().unwrap_or_default() {
-            let foreign = table
-                .types
-                .iter()
-                .filter(|(_, parts)| !parts.contains(&part));
-            foreign_types.push(Arc::new(foreign.map(|(url, _)| url.clone()).collect()));
-        }
+        let all_parts = 0..=used.last().copied().unwrap_or_default();
+        let foreign_types = all_parts.map(|part| foreign_types(&table, part)).collect();
         Self {
             table,
             used: used.into(),
@@ -53,9 +47,8 @@ impl Routes {
         self.table.types.get(type_url).unwrap_or(&self.table.others)
     }
 
-    /// The types whose explicit route excludes this part.
-    pub(super) fn foreign_types(&self, part: usize) -> Option<&Arc<Vec<TypeUrl>>> {
-        self.foreign_types.get(part)
+    pub(super) fn foreign_types(&self, part: usize) -> Option<&Arc<ForeignTypes>> {
+        self.foreign_types.get(part)?.as_ref()
     }
 
     /// The combined snapshot for these values of the parts. If no stream uses it yet, `make` creates it from the last
@@ -72,4 +65,24 @@ impl Routes {
         let made = make(last.as_deref());
         self.composites.put(&values, Arc::new(made))
     }
+}
+
+/// `None` if there are none, because each load of each stream changes the count of the shared `Arc`.
+fn foreign_types(table: &Table, part: usize) -> Option<Arc<ForeignTypes>> {
+    // A type that no part serves is not foreign by default: a wait must not succeed although the client gets none of it.
+    let by_default = !table.others.is_empty() && !table.others.contains(&part);
+    let mut exceptions = Vec::new();
+    for (url, parts) in &table.types {
+        let is_foreign = !parts.contains(&part);
+        if is_foreign != by_default {
+            exceptions.push(url.clone());
+        }
+    }
+    let has_any = by_default || !exceptions.is_empty();
+    has_any.then(|| {
+        Arc::new(ForeignTypes {
+            by_default,
+            exceptions,
+        })
+    })
 }

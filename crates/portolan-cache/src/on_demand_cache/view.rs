@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use portolan_core::internal::{FinalNack, IdleProgress, ViewWrapper};
+use portolan_core::internal::{FinalNack, IdleProgress};
 use portolan_core::{
     GroupKey, Name, Publication, ReportedVersions, ResourceSet, SubscriptionChange, TurnEnd,
     TypeUrl, View,
@@ -31,7 +31,11 @@ impl<K: GroupKey> OnDemandView<K> {
     }
 }
 
-impl<K: GroupKey> ViewWrapper for OnDemandView<K> {
+#[deny(
+    clippy::missing_trait_methods,
+    reason = "a default would drop the call"
+)]
+impl<K: GroupKey> View for OnDemandView<K> {
     fn load(&self) -> Option<Publication> {
         self.snapshots.load()
     }

@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use portolan_core::{Generation, GroupKey, Publication, Settlement, Snapshot, SubscriptionChange};
+use portolan_core::{Generation, GroupKey, Publication, Settlement, Snapshot};
 
 use super::group::{Group, Place};
 use super::view_subscriptions::StreamSubscriptions;
@@ -22,13 +22,11 @@ use super::view_subscriptions::StreamSubscriptions;
 #[derive(Debug, Default)]
 pub(super) struct SelectiveWaking {
     phase: Phase,
-    subscriptions: StreamSubscriptions,
+    pub(super) subscriptions: StreamSubscriptions,
     /// A copy of the kind of the [entry](super::wake_order::StreamTable), which only this view changes. A resting stream can have a broad
     /// entry, because the group keeps it broad if a newer publication has arrived during the turn.
     wakes_by_name: bool,
-    /// The last settlement that the sinks have.
-    reported: Option<Generation>,
-    /// The last publication after `reported` that did not affect the stream. The sinks get it before the next settlement.
+    /// The last publication after the sinks' last settlement that did not affect the stream. The sinks get it before the next settlement.
     unaffected_through: Option<Generation>,
 }
 
@@ -41,27 +39,19 @@ enum Phase {
 }
 
 impl SelectiveWaking {
-    pub(super) fn subscription_changed<K: GroupKey>(
-        &mut self,
-        group: &Group<K>,
-        place: &Place,
-        change: &SubscriptionChange<'_>,
-    ) {
-        self.subscriptions.change((group, place), change);
-    }
-
-    /// The stream has loaded another publication than `previous`. Nothing up to `skipped` has affected it.
+    /// The stream has loaded another publication. Nothing up to `skipped` has affected it. `follows_report` is whether the sinks have
+    /// a settlement on its previous one.
     pub(super) fn loaded_another(
         &mut self,
-        previous: Option<Generation>,
+        follows_report: bool,
         skipped: Option<Arc<Publication>>,
     ) {
         // Of several loads between two turns, only the first one continues the earlier turn.
-        if !self.is_resting() {
+        if !matches!(self.phase, Phase::Resting) {
             return;
         }
         // Skipped publications only extend a settlement on the publication that they follow.
-        if previous == self.reported {
+        if follows_report {
             self.unaffected_through = skipped.as_deref().map(Publication::generation);
         }
         self.phase = Phase::Working { skipped };
@@ -92,6 +82,7 @@ impl SelectiveWaking {
         }
     }
 
+    /// A turn has ended in a transition, or with a snapshot that an outer view has chosen.
     pub(super) fn unsteady_turn_ended<K: GroupKey>(&mut self, group: &Group<K>, place: &Place) {
         self.phase = Phase::Working { skipped: None };
         if self.wakes_by_name {
@@ -99,30 +90,11 @@ impl SelectiveWaking {
         }
     }
 
-    /// Returns the last publication between the previous settlement and this one that did not affect the stream.
-    pub(super) fn settled<K: GroupKey>(
-        &mut self,
-        group: &Group<K>,
-        place: &Place,
-        settlement: Settlement,
-    ) -> Option<Generation> {
-        // A steady turn has already stored its settlement.
-        if !self.is_resting() {
-            group.settle(place, settlement);
-        }
-        let settled = settlement.generation();
-        self.reported = Some(settled);
-        let through = self.unaffected_through.take()?;
-        (through <= settled).then_some(through)
-    }
-
-    /// Removes the stream from the group's subscribers, which must happen before it leaves its entry.
-    pub(super) fn close<K: GroupKey>(&mut self, group: &Group<K>, place: &Place) {
-        self.subscriptions.clear(group, place);
-    }
-
-    fn is_resting(&self) -> bool {
-        matches!(self.phase, Phase::Resting)
+    /// The sinks get a new settlement. Returns the last publication between the previous one and it that did not affect the stream.
+    pub(super) fn report(&mut self, settled: Generation) -> Option<Generation> {
+        self.unaffected_through
+            .take()
+            .filter(|through| *through <= settled)
     }
 }
 

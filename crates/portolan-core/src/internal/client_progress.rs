@@ -24,7 +24,7 @@ pub struct Checkpoint {
 }
 
 /// The progress of a client that has not settled on the whole model, or that rejects a resource.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClientProgress {
     /// The view in whose numbers the generations are.
     pub view: ViewKey,
@@ -32,7 +32,7 @@ pub struct ClientProgress {
     pub model_turn: Option<Checkpoint>,
     /// The requested, expected and delayed types.
     pub types: Vec<TypeProgress>,
-    /// The snapshot that steering has sent instead of the model, until the client has ACKed the whole model again.
+    /// The snapshots that steering has sent instead of the model, until the client has ACKed the whole model again.
     pub substitute: Option<Substitute>,
     /// See [`DeliveryRecord::is_answered`](super::DeliveryRecord::is_answered).
     pub is_answered: bool,
@@ -48,22 +48,6 @@ pub struct ClientProgress {
 }
 
 impl ClientProgress {
-    /// The progress of a client that has ACKed all of this turn, or nothing yet.
-    #[must_use]
-    pub fn new(view: ViewKey, model_turn: Option<Checkpoint>) -> Self {
-        Self {
-            view,
-            model_turn,
-            types: Vec::new(),
-            substitute: None,
-            is_answered: false,
-            is_stalled: false,
-            requested_secrets: BTreeSet::new(),
-            has_own_nack: false,
-            setbacks: 0,
-        }
-    }
-
     /// The publication of the newest turn, unless steering has replaced its snapshot.
     #[must_use]
     pub fn loaded(&self) -> Option<Generation> {
@@ -143,6 +127,8 @@ pub struct TypeProgress {
     pub delays: Option<Arc<Delays>>,
     /// The resources that count as NACKed in the newest turn, ordered by name.
     pub rejected: Vec<RejectedVersion>,
+    /// Whether the session will re-send some of them once the client has accepted a cluster or a secret that is on its way.
+    pub awaits_repair: bool,
     /// The history of these NACKs. It lasts until the client has answered the next version of the resource.
     pub nacked: BTreeMap<Name, NackedResource>,
     /// The newest NACK.
@@ -164,6 +150,7 @@ impl TypeProgress {
             open_since: Generation::default(),
             delays: None,
             rejected: Vec::new(),
+            awaits_repair: false,
             nacked: BTreeMap::new(),
             last_nack: None,
         }
@@ -247,7 +234,7 @@ pub struct NackedResource {
     /// The last publication whose version is known to be invalid, if the resource has been a mere suspect since. A correction can
     /// share a response with the mistake of another tenant.
     pub doubted_after: Option<Generation>,
-    /// Whether a secret in flight, or the re-send that follows it, can still end the NACK.
+    /// Whether a cluster or a secret in flight, or the re-send that follows it, can still end the NACK.
     pub may_be_retried: bool,
 }
 
@@ -263,21 +250,29 @@ pub struct TypeNack {
     pub is_decisive: bool,
 }
 
-/// The last snapshot that a client got instead of the model.
+/// The snapshots that a client got instead of the model.
 ///
 /// Say a client ACKs the host `shop` in publication 5, and a rollback takes it away. After the release, the listener with `shop` waits
 /// for a cluster. The client has answered 5, but does not serve `shop` until it has ACKed that listener again. A host that the snapshot
 /// of the rollback has too was never lost.
 #[derive(Clone, Debug)]
 pub struct Substitute {
-    /// The permitted part of the snapshot.
-    pub snapshot: Snapshot,
-    /// The turn of that snapshot. The answers up to it prove nothing about the resources that the snapshot lacks.
-    pub turn: u64,
+    /// The last snapshot that the client has ACKed or else the first one, and the later ones. It may have applied any of them, so each
+    /// can have taken a resource from it. Never empty.
+    pub turns: Vec<SubstituteTurn>,
     /// Whether the newest turn lacked the model too.
     pub is_current: bool,
-    /// Whether the client has ACKed the snapshot, and has neither NACKed a later one nor got the model since.
+    /// Whether the client has ACKed the first snapshot, and has neither NACKed a later one nor got the model since.
     pub is_acked: bool,
+}
+
+/// The last turn with one snapshot of steering. The answers up to it prove nothing about the resources that the snapshot lacks.
+#[derive(Clone, Debug)]
+pub struct SubstituteTurn {
+    /// See [`Checkpoint::turn`].
+    pub turn: u64,
+    /// The permitted part of the snapshot.
+    pub snapshot: Snapshot,
 }
 
 /// The NACKs of one type that have arrived after the last turn of a stream.

@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::{Generation, Publication, TypeUrl};
 
-/// Identifies a view among those of all caches in the process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Identifies a view among those of all caches in the process. No view has the default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ViewKey(u64);
 
 impl ViewKey {
     /// Returns a key that no other view has.
     #[must_use]
     pub fn unique() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
+        static NEXT: AtomicU64 = AtomicU64::new(1);
         Self(NEXT.fetch_add(1, Ordering::Relaxed))
     }
 }
@@ -34,8 +34,8 @@ pub struct Origin {
     pub kind: SnapshotKind,
     /// Whether a sink reads the client's progress. Otherwise the session does not track it.
     pub has_sinks: bool,
-    /// The types that only other parts of a `MuxCache` serve.
-    pub foreign_types: Option<Arc<Vec<TypeUrl>>>,
+    /// The types that only other parts of a `MuxCache` serve. `None` if there are none.
+    pub foreign_types: Option<Arc<ForeignTypes>>,
 }
 
 impl Origin {
@@ -44,6 +44,35 @@ impl Origin {
     pub fn is_foreign(&self, url: &TypeUrl) -> bool {
         let foreign_types = self.foreign_types.as_ref();
         foreign_types.is_some_and(|types| types.contains(url))
+    }
+}
+
+/// The types that a part of a `MuxCache` leaves to other parts.
+#[derive(Debug, PartialEq, Eq)]
+#[expect(clippy::exhaustive_structs, reason = "only our crates use it")]
+pub struct ForeignTypes {
+    /// Whether a type without an explicit route is foreign.
+    pub by_default: bool,
+    /// The types for which the opposite holds.
+    pub exceptions: Vec<TypeUrl>,
+}
+
+impl ForeignTypes {
+    fn contains(&self, url: &TypeUrl) -> bool {
+        self.by_default != self.exceptions.contains(url)
+    }
+
+    /// The types that are foreign in either of two nested muxes.
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
+        let by_default = self.by_default || other.by_default;
+        let is_exception =
+            |url: &&TypeUrl| (self.contains(url) || other.contains(url)) != by_default;
+        let candidates = self.exceptions.iter().chain(&other.exceptions);
+        Self {
+            by_default,
+            exceptions: candidates.filter(is_exception).cloned().collect(),
+        }
     }
 }
 
@@ -61,13 +90,14 @@ pub enum SnapshotKind {
 
 /// The origins of a publication. Only a `MuxCache` of several `SnapshotCache`s needs an allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Origins(List);
-
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-enum List {
+#[expect(clippy::exhaustive_enums, reason = "only our crates use it")]
+pub enum Origins {
+    /// The source has no node group.
     #[default]
     None,
+    /// The usual case.
     One(Origin),
+    /// At least two.
     Many(Arc<[Origin]>),
 }
 
@@ -88,10 +118,10 @@ impl Origins {
     /// The origins, in the order of the parts.
     #[must_use]
     pub fn as_slice(&self) -> &[Origin] {
-        match &self.0 {
-            List::None => &[],
-            List::One(origin) => slice::from_ref(origin),
-            List::Many(origins) => origins,
+        match self {
+            Self::None => &[],
+            Self::One(origin) => slice::from_ref(origin),
+            Self::Many(origins) => origins,
         }
     }
 
@@ -104,15 +134,11 @@ impl Origins {
 
 impl FromIterator<Origin> for Origins {
     fn from_iter<I: IntoIterator<Item = Origin>>(origins: I) -> Self {
-        let mut origins = origins.into_iter();
-        let Some(first) = origins.next() else {
-            return Self(List::None);
-        };
-        let Some(second) = origins.next() else {
-            return Self(List::One(first));
-        };
-        Self(List::Many(
-            [first, second].into_iter().chain(origins).collect(),
-        ))
+        let mut origins = origins.into_iter().peekable();
+        match (origins.next(), origins.peek()) {
+            (None, _) => Self::None,
+            (Some(only), None) => Self::One(only),
+            (Some(first), Some(_)) => Self::Many([first].into_iter().chain(origins).collect()),
+        }
     }
 }

@@ -17,6 +17,8 @@ pub(crate) struct Activity {
     pub(crate) reopened: Reopened,
     /// Whether the client has ACKed any response.
     pub(crate) has_acked: bool,
+    /// Whether the session has forgotten an unanswered response, and the client has not answered all remembered ones since.
+    pub(crate) has_assumed_ack: bool,
     /// The newest NACK since the stream last settled without one.
     pub(crate) last_nack: Option<Box<LastNack>>,
 }

@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use portolan_core::internal::nack_text::NackText;
 use portolan_core::internal::protobuf;
 use portolan_core::well_known::{CLUSTER, VIRTUAL_HOST};
-use portolan_core::{Name, References, Resource, ResourceSet, Selection};
+use portolan_core::{Name, Reference, References, Resource, ResourceSet, Selection, Snapshot};
 
 use super::corrections::{Arrival, Correction};
 use super::suspects::UNCHANGED;
@@ -51,6 +51,26 @@ impl Client {
                 self.announce(arrival, nonce);
             }
         }
+    }
+
+    /// Whether the client's ACK of the permitted version of a resource, which is unsent or in flight, can be an [`Arrival`].
+    pub(crate) fn will_arrive(&self, reference: &Reference, permitted: &Snapshot) -> bool {
+        let name = reference.name();
+        let resource = permitted.lookup(reference.target(), name).present();
+        let (Some(state), Some(resource)) = (self.state(reference.target()), resource) else {
+            return false;
+        };
+        let subscription = &state.subscription;
+        if !subscription.covers(resource) {
+            return false;
+        }
+        if *state.url() == CLUSTER {
+            // Only the first version of a cluster is an arrival.
+            let is_unsent = !state.delivered.holds_name(name, subscription);
+            return is_unsent || self.unaccepted_clusters.contains(name);
+        }
+        let is_unsent = !state.delivered.holds(resource, subscription);
+        state.nacked.false_acks.is_some() && (is_unsent || state.in_flight.awaits_name(name, None))
     }
 
     /// Notes the new and changed resources of a response from `set`. Must run before they count as delivered.
@@ -153,6 +173,12 @@ impl TypeState {
         reasons
             .filter(|reason| **reason == ReplyReason::Repair)
             .count()
+    }
+
+    /// Whether a resource has arrived, and the repair of its users is not due yet.
+    pub(crate) fn has_correction(&self, reference: &Reference) -> bool {
+        let mut corrections = self.nacked.corrections.iter().flat_map(|all| all.iter());
+        corrections.any(|correction| correction.arrival.concerns(reference))
     }
 
     /// Repairs the NACKed resources of `set` that use an arrived one.

@@ -23,6 +23,10 @@ impl UnacceptedClusters {
         self.clusters.is_empty()
     }
 
+    pub(super) fn contains(&self, name: &Name) -> bool {
+        self.clusters.iter().any(|sent| sent.get(name).is_some())
+    }
+
     /// Notes the new and changed clusters of a response. Must run before they count as delivered.
     pub(super) fn note_response(&mut self, state: &TypeState, fresh: &Selection) {
         if !self.clusters.is_empty() {

@@ -1,16 +1,18 @@
 //! Applies each turn to the progress of one origin.
 
+use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use portolan_core::internal::{
-    Checkpoint, ClientProgress, DeliveryRecord, Origin, Substitute, TypeNack, TypeProgress, ViewKey,
+    Checkpoint, ClientProgress, Delays, DeliveryRecord, Origin, Substitute, SubstituteTurn,
+    TypeNack, TypeProgress, ViewKey, WaitingHosts,
 };
-use portolan_core::well_known::{CLUSTER, SECRET};
-use portolan_core::{Generation, TypeUrl};
+use portolan_core::well_known::{CLUSTER, ROUTE, SECRET, VIRTUAL_HOST};
+use portolan_core::{Generation, Name, Resource, TypeUrl};
 
-use super::nacks::{update_nacked, update_rejected};
-use super::resources::{advance, reopen_requested, update_delays};
+use super::nacks::{awaits_repair, update_nacked, update_rejected};
 use super::sent_turns::{SentTurn, SentTurns};
 use super::turn::{EndedTurn, Step};
 use crate::client::{Client, Reopened, TypeState};
@@ -18,10 +20,16 @@ use crate::client::{Client, Reopened, TypeState};
 /// The client chooses the names. The part of a further secret waits for the answer to its cluster.
 const MAX_REQUESTED_SECRETS: usize = 256;
 
+/// If a name matches more resources than this, its request reopens their whole type.
+const MAX_MATCHES: usize = 256;
+
+/// While a NACK lasts, a client ACKs no whole snapshot, and each edit can add a substitute.
+const MAX_SUBSTITUTES: usize = 8;
+
 #[derive(Debug)]
 pub(super) struct History {
     /// The sinks keep the last value, so each turn changes a copy.
-    progress: Arc<ClientProgress>,
+    pub(super) progress: Arc<ClientProgress>,
     /// For each of `progress.types`.
     sent: Vec<SentTurns>,
     turns: u64,
@@ -30,19 +38,19 @@ pub(super) struct History {
 impl History {
     /// The history of a client that has ACKed all of this publication, or has not settled yet.
     pub(super) fn after(view: ViewKey, settled: Option<Generation>) -> Self {
-        let settled = settled.map(|generation| Checkpoint {
-            turn: 0,
-            generation,
-        });
+        let progress = ClientProgress {
+            view,
+            model_turn: settled.map(|generation| Checkpoint {
+                turn: 0,
+                generation,
+            }),
+            ..ClientProgress::default()
+        };
         Self {
-            progress: Arc::new(ClientProgress::new(view, settled)),
+            progress: Arc::new(progress),
             sent: Vec::new(),
             turns: 0,
         }
-    }
-
-    pub(super) fn view(&self) -> ViewKey {
-        self.progress.view
     }
 
     /// Call this before the first [`apply`](Self::apply), which reopens the types that the client has requested since.
@@ -86,6 +94,7 @@ impl History {
             let has_new_nack = state.is_some_and(|state| state.activity.new_nack().is_some());
             if !of_type.is_foreign {
                 progress.has_own_nack |= has_new_nack;
+                of_type.awaits_repair = state.is_some_and(|state| awaits_repair(state, &step));
                 // This comes first, because a new NACK needs the last turn that the client answered before it.
                 has_setback |= update_nacked(of_type, &step) || has_new_nack;
             }
@@ -217,21 +226,29 @@ fn update_last_nack(
 
 fn note_substitute(progress: &mut ClientProgress, step: &Step<'_>) {
     let is_acked = step.turn.has_acked_all(step.origin);
-    match &mut progress.substitute {
-        Some(earlier) if !is_acked => {
-            earlier.is_current = true;
-            // While responses are in flight, the last ACKed snapshot still counts.
-            earlier.is_acked &= step.turn.nacked.is_none();
-        }
-        substitute => {
-            *substitute = Some(Substitute {
-                snapshot: step.turn.permitted.clone(),
-                turn: step.checkpoint.turn,
-                is_current: true,
-                is_acked,
-            });
-        }
+    let newest = SubstituteTurn {
+        turn: step.checkpoint.turn,
+        snapshot: step.turn.permitted.clone(),
+    };
+    // After its ACK of everything, the client has exactly this snapshot, whatever it got before.
+    let Some(substitute) = progress.substitute.as_mut().filter(|_| !is_acked) else {
+        progress.substitute = Some(Substitute {
+            turns: Vec::from([newest]),
+            is_current: true,
+            is_acked,
+        });
+        return;
+    };
+    substitute.is_current = true;
+    // While responses are in flight, the last ACKed snapshot still counts.
+    substitute.is_acked &= step.turn.nacked.is_none();
+    let turns = &mut substitute.turns;
+    turns.pop_if(|last| last.snapshot.same_content(&newest.snapshot));
+    if turns.len() == MAX_SUBSTITUTES {
+        // The first stays, because `is_acked` describes it.
+        turns.remove(1);
     }
+    turns.push(newest);
 }
 
 fn note_model(progress: &mut ClientProgress, step: &Step<'_>) {
@@ -260,5 +277,130 @@ fn note_model(progress: &mut ClientProgress, step: &Step<'_>) {
     } else if let Some(substitute) = &mut progress.substitute {
         substitute.is_current = false;
         substitute.is_acked = false;
+    }
+}
+
+/// Tags new delays with `new_since`. Returns the oldest tag of the delays that have ended.
+fn update_delays(
+    progress: &mut TypeProgress,
+    sent: &mut SentTurns,
+    step: &Step<'_>,
+    new_since: Generation,
+) -> Option<Generation> {
+    let published = step.turn.published.set(&progress.url)?;
+    let permitted = step.turn.permitted.set(&progress.url)?;
+    // A gateway can have thousands of delayed removals, so an unchanged list must cost nothing.
+    let is_unchanged = |delays: &Arc<Delays>| {
+        delays.published.same_content(published) && delays.permitted.same_content(permitted)
+    };
+    if progress.delays.as_ref().is_some_and(is_unchanged) {
+        return None;
+    }
+
+    let earlier = progress.delays.take();
+    let mut since = BTreeMap::new();
+    if published.id() != permitted.id() {
+        for name in published.diff_from(permitted).names() {
+            let known = earlier.as_ref().and_then(|delays| delays.since.get(name));
+            if known.is_none() {
+                sent.note_new_delay();
+            }
+            since.insert(name.clone(), known.copied().unwrap_or(new_since));
+        }
+    }
+    let earlier = earlier.iter().flat_map(|delays| &delays.since);
+    let ended = earlier.filter(|(name, _)| !since.contains_key(*name));
+    let oldest_ended = ended.map(|(_, since)| *since).min();
+    if !since.is_empty() {
+        progress.delays = Some(Arc::new(Delays {
+            since,
+            published: published.clone(),
+            permitted: permitted.clone(),
+        }));
+    }
+    oldest_ended
+}
+
+/// Advances a type to this turn or, if it is open, to the newest of the `completed` turns. Its delayed resources stay behind.
+fn advance(progress: &mut TypeProgress, completed: &[Checkpoint], step: &Step<'_>) {
+    let record = step.record;
+    let url = &progress.url;
+    let is_open = step.is_open(url);
+    let acked = completed.last().copied();
+    let mut answered = Some(step.checkpoint);
+    let mut behind = BTreeMap::new();
+    if is_open {
+        answered = progress.answered.max(acked);
+        // A resource that was delayed or newly requested is in an unanswered response, so it stays behind the rest of its type.
+        for name in progress.behind.keys() {
+            let mut last = progress.answered_resource(name);
+            // A mix counts as delayed throughout, so `acked` does not show which response first had its other hosts.
+            if !record.is_mixed(url, name) {
+                last = last.max(acked);
+            }
+            if last < answered {
+                behind.insert(name.clone(), last);
+            }
+        }
+    }
+    for (of, name) in &record.delayed_updates {
+        if of != url || record.is_mixed(url, name) {
+            continue;
+        }
+        // On a busy listener, the next delay begins before the client has answered the previous version.
+        let since = progress.delays.as_ref().and_then(|all| all.since.get(name));
+        let is_before_delay = |turn: &&Checkpoint| Some(&turn.generation) < since;
+        let acked = completed.iter().rfind(is_before_delay).copied();
+        behind.insert(name.clone(), progress.answered_resource(name).max(acked));
+    }
+
+    if *url == ROUTE {
+        // A host whose wait has ended stays behind until the client has answered its route configuration.
+        let mut waiting = progress.waiting_hosts.clone();
+        waiting.retain(|name, _| is_open || behind.contains_key(name));
+        for host in &record.waiting_hosts {
+            let last = progress.answered_piece(&host.route_configuration, Some(&host.name));
+            let entry = waiting.entry(host.route_configuration.clone());
+            let hosts: &mut WaitingHosts = entry.or_default();
+            hosts.insert(host.name.clone(), last);
+        }
+        progress.waiting_hosts = waiting;
+    }
+    progress.is_open = is_open;
+    progress.answered = answered;
+    progress.behind = behind;
+}
+
+/// Reopens the resources that the client has just requested. It has answered no version of them, whatever it has answered of their
+/// type.
+fn reopen_requested(progress: &mut TypeProgress, step: &Step<'_>) {
+    // Each new stream has answered nothing, and needs no entry for each of its names.
+    if !progress.is_open || progress.answered.is_none() {
+        return;
+    }
+    let published = step.turn.published.set(&progress.url);
+    for (url, name) in step.turn.requested_names() {
+        if *url == progress.url && name.as_str() == "*" {
+            progress.answered = None;
+        }
+        let Some(set) = published else {
+            continue;
+        };
+        if *url == progress.url {
+            reopen(progress, set.identified_by(name));
+        } else if *url == ROUTE && progress.url == VIRTUAL_HOST && step.is_open(&ROUTE) {
+            // Envoy has ACKed and ignored the hosts that arrived before their route configuration, so the session re-sends them.
+            reopen(progress, set.starting_with(&format!("{name}/")));
+        }
+    }
+}
+
+fn reopen<'a>(progress: &mut TypeProgress, resources: impl Iterator<Item = &'a Resource>) {
+    for (count, resource) in resources.enumerate() {
+        if count == MAX_MATCHES || progress.answered.is_none() {
+            progress.answered = None;
+            return;
+        }
+        progress.behind.insert(Name::clone(resource.name()), None);
     }
 }

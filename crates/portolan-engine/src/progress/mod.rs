@@ -11,19 +11,18 @@
 //!
 //! | question | file |
 //! |---|---|
-//! | What does a turn change? | `history.rs`, with its inputs in `turn.rs` |
+//! | What does a turn change, and since when is a single resource behind? | `history.rs`, with its inputs in `turn.rs` |
 //! | Which publication does an answer complete? | `sent_turns.rs` |
-//! | Since when is a single resource behind? | `resources.rs` |
 //! | Which versions does a NACK concern? | `nacks.rs` |
 
 mod history;
 mod nacks;
-mod resources;
 mod sent_turns;
 #[cfg(test)]
 mod tests;
 mod turn;
 
+use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -54,12 +53,11 @@ struct FirstSend {
 
 impl Histories {
     /// Applies a turn, and returns the progress of each origin of which the client lacks or rejects something. `record` is the
-    /// turn's record if the session has needed one already, and `write_record` creates it otherwise.
+    /// turn's record if the session has needed one already.
     pub(crate) fn turn_ended(
         &mut self,
         turn: &EndedTurn<'_>,
         record: Option<&DeliveryRecord>,
-        write_record: impl FnOnce() -> DeliveryRecord,
     ) -> Vec<Arc<ClientProgress>> {
         let mut updated = Vec::new();
         let tracked = turn.origins.as_slice().iter();
@@ -76,23 +74,22 @@ impl Histories {
             return updated;
         }
 
-        let written;
-        let record = if let Some(record) = record {
-            record
-        } else {
-            written = write_record();
-            &written
-        };
+        let record = record.map_or_else(|| Cow::Owned(turn.record()), Cow::Borrowed);
         for origin in tracked {
-            let known = self.open.iter().position(|of| of.view() == origin.view);
+            let known = self
+                .open
+                .iter()
+                .position(|of| of.progress.view == origin.view);
             let known = known.map(|at| self.open.swap_remove(at));
+            // A settlement without a NACK has all information, so it ends the history.
             let has_model = origin.kind == SnapshotKind::Model;
             if turn.is_settled && has_model && turn.has_acked_all(origin) {
                 continue;
             }
             let mut history =
                 known.unwrap_or_else(|| self.new_history(origin, first_send.as_ref(), turn));
-            updated.push(history.apply(turn, origin, record));
+            updated.push(history.apply(turn, origin, &record));
+            // Most streams have one origin, and must not pay for the spare capacity of a `Vec`.
             self.open.reserve_exact(1);
             self.open.push(history);
         }

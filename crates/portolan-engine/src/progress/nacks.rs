@@ -9,10 +9,10 @@ use portolan_core::internal::nack_text::NackText;
 use portolan_core::internal::{
     Blame, DeliveryRecord, NackedResource, RejectedVersion, TypeProgress, WaitingHosts,
 };
-use portolan_core::well_known::{CLUSTER, LISTENER, SECRET};
-use portolan_core::{Name, RejectedResource, TypeUrl};
+use portolan_core::{Facts, Name, RejectedResource, TypeUrl};
 
 use super::turn::Step;
+use crate::client::TypeState;
 
 /// Lists the rejected resources of this turn. Returns whether one of the previous turn was changed, re-sent or dropped.
 pub(super) fn update_rejected(progress: &mut TypeProgress, step: &Step<'_>) -> bool {
@@ -38,6 +38,21 @@ pub(super) fn update_rejected(progress: &mut TypeProgress, step: &Step<'_>) -> b
         found.is_ok_and(|at| now[at].version.same_content(&old.version))
     };
     !earlier.iter().all(is_unchanged)
+}
+
+/// Whether a rejected resource of a type uses one whose arrival will cause its re-send, see `client/repairs.rs`.
+pub(super) fn awaits_repair(state: &TypeState, step: &Step<'_>) -> bool {
+    let client = step.turn.client;
+    let permitted = step.turn.permitted;
+    let listed = listed_of(step.record, state.url());
+    let resources =
+        listed.filter_map(|listed| permitted.lookup(state.url(), &listed.name).present());
+    let facts = resources.map(|resource| resource.facts(client.stream.config.references()));
+    facts.flat_map(Facts::references).any(|reference| {
+        let is_on_its_way =
+            step.is_open(reference.target()) && client.will_arrive(reference, permitted);
+        is_on_its_way || state.has_correction(reference)
+    })
 }
 
 /// Continues the history of each NACK. Returns whether a resource is rejected anew, or for another reason.
@@ -86,11 +101,9 @@ pub(super) fn update_nacked(progress: &mut TypeProgress, step: &Step<'_>) -> boo
     }
     progress.nacked.append(&mut earlier);
 
-    // Envoy NACKs a listener or cluster that uses a rejected secret. The session re-sends it once a corrected secret is ACKed.
-    if url == LISTENER || url == CLUSTER {
-        for nacked in progress.nacked.values_mut() {
-            nacked.may_be_retried = step.is_open(&SECRET) || (nacked.may_be_retried && is_open);
-        }
+    // The record no longer lists a resource whose repair is in flight, so the mark lasts while its type is open.
+    for nacked in progress.nacked.values_mut() {
+        nacked.may_be_retried = progress.awaits_repair || (nacked.may_be_retried && is_open);
     }
     has_new_nack
 }

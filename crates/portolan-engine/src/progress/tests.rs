@@ -4,11 +4,11 @@ use alloc::vec;
 use core::iter::successors;
 
 use portolan_core::internal::{
-    Blame, Checkpoint, NackedResource, TypeProgress, ViewKey, WaitingHost,
+    Blame, Checkpoint, ForeignTypes, NackedResource, TypeProgress, ViewKey, WaitingHost,
 };
 use portolan_core::well_known::{CLUSTER, ROUTE};
 use portolan_core::{
-    Generation, Name, Publication, RejectedResource, ResourceTypes, Snapshot, View,
+    Generation, Name, Publication, RejectedResource, Resource, ResourceTypes, Snapshot, View,
 };
 
 use super::*;
@@ -32,6 +32,7 @@ struct Bed {
     planner: Planner,
     histories: Histories,
     origin: Origin,
+    snapshot: Snapshot,
     progress: Vec<Arc<ClientProgress>>,
 }
 
@@ -49,6 +50,7 @@ impl Bed {
                 has_sinks: true,
                 foreign_types: None,
             },
+            snapshot: Snapshot::empty(),
             progress: Vec::new(),
         };
         let routes = ResourceTypes::well_known().get(ROUTE);
@@ -60,15 +62,14 @@ impl Bed {
 
     fn end_turn(&mut self, number: u64, record: Option<&DeliveryRecord>, is_settled: bool) {
         self.origin.generation = generation(number);
-        let snapshot = Snapshot::empty();
         let turn = EndedTurn {
             client: &self.client,
             planner: &self.planner,
             view: &Unused,
             generation: self.origin.generation,
             origins: &Origins::from_iter([self.origin.clone()]),
-            published: &snapshot,
-            permitted: &snapshot,
+            published: &self.snapshot,
+            permitted: &self.snapshot,
             nonce_at_load: Nonce::new(0),
             incomplete: &[],
             expected: &[],
@@ -77,7 +78,7 @@ impl Bed {
             is_settled,
         };
         let histories = &mut self.histories;
-        self.progress = histories.turn_ended(&turn, record, DeliveryRecord::default);
+        self.progress = histories.turn_ended(&turn, record);
     }
 
     fn turn(&mut self, number: u64, record: DeliveryRecord) {
@@ -179,7 +180,10 @@ fn an_origin_without_sinks_has_no_progress() {
 #[test]
 fn the_nacks_of_another_source_are_omitted() {
     let mut bed = Bed::new();
-    bed.origin.foreign_types = Some(Arc::new(vec![CLUSTER, ROUTE]));
+    bed.origin.foreign_types = Some(Arc::new(ForeignTypes {
+        by_default: false,
+        exceptions: vec![CLUSTER, ROUTE],
+    }));
     bed.turn(5, rejecting(Blame::Invalid, "port"));
     assert!(bed.routes().is_foreign && bed.nack().is_none());
 }
@@ -292,4 +296,20 @@ fn a_host_whose_wait_ends_in_a_nacked_response_is_a_suspect() {
     bed.turn(6, rejecting(Blame::Invalid, "regex"));
     assert_eq!(bed.nack().unwrap().released_hosts, [Name::from("web")]);
     assert_eq!(bed.versions(), ("regex", [4, 6, 6]));
+}
+
+#[test]
+fn the_first_and_the_newest_substitutes_are_kept_with_their_last_turns() {
+    let mut bed = Bed::new();
+    for revision in 0..20 {
+        let mut snapshot = Snapshot::builder();
+        let routes = Resource::builder(ROUTE, "x", vec![revision]);
+        snapshot.insert(routes).unwrap();
+        bed.snapshot = snapshot.build();
+        bed.turn_without_model(5, open(answered()));
+        bed.turn_without_model(5, open(answered()));
+    }
+    let turns = &bed.progress[0].substitute.as_ref().unwrap().turns;
+    let turns = Vec::from_iter(turns.iter().map(|of| of.turn));
+    assert_eq!(turns, [2, 28, 30, 32, 34, 36, 38, 40]);
 }

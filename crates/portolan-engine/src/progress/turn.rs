@@ -38,6 +38,7 @@ impl EndedTurn<'_> {
             && !self.expected.contains(state.url())
             && !self.client.has_unsent_replies(state)
             && state.activity.reopened != Reopened::ForNextTurn
+            && !state.activity.has_assumed_ack
     }
 
     /// Whether the client has answered all responses, and rejects no type of this origin.

@@ -53,7 +53,7 @@ impl Turn {
         if is_requested || !state.has_suspects_to_send() || self.delays(state) {
             return None;
         }
-        let set = self.snapshot().set(state.url())?;
+        let set = self.snapshot.set(state.url())?;
         // A SotW client may answer only the newest of several responses.
         let is_answered = client.stream.variant == Variant::Delta || state.in_flight.is_settled();
         if !is_answered && !state.nacked.suspects.wait(now, wait) {

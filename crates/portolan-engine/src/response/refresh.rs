@@ -46,7 +46,7 @@ impl Turn {
             if !state.ttls.is_due(now) || state.is_whole() {
                 continue;
             }
-            let Some(set) = self.snapshot().set(state.url()) else {
+            let Some(set) = self.snapshot.set(state.url()) else {
                 continue;
             };
             let max = client.max_payload(at);

@@ -16,7 +16,7 @@ impl Turn {
     /// The next response with renewals.
     pub(super) fn send_renewals(&self, client: &mut Client, now: Duration) -> Option<Response> {
         let at = client.position(&ENDPOINT)?;
-        let set = self.snapshot().set(&ENDPOINT)?;
+        let set = self.snapshot.set(&ENDPOINT)?;
         let max = client.max_payload(at);
         let encoding = client.stream.encoding();
         let references = client.stream.config.references();

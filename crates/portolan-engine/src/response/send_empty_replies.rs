@@ -40,7 +40,7 @@ impl Turn {
         let Some(published) = self.published().set(state.url()) else {
             return false;
         };
-        let permitted = self.snapshot().set(state.url());
+        let permitted = self.snapshot.set(state.url());
         let is_permitted = permitted.is_some_and(|set| set.version() == published.version());
         is_permitted && !self.delays(state)
     }

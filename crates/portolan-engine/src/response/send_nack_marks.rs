@@ -31,7 +31,7 @@ impl Turn {
         {
             return None;
         }
-        let set = self.snapshot().set(state.url())?;
+        let set = self.snapshot.set(state.url())?;
         let names = state.nacked.false_acks.as_mut()?.take_unmarked(set)?;
         let nacked = names.iter().filter_map(|name| set.get(name).cloned());
         let mut payload = Payload::new(Reason::Reply, Selection::of(Vec::from_iter(nacked)));

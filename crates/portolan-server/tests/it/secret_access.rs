@@ -144,7 +144,7 @@ async fn a_remote_client_that_resumes_with_its_secret_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
     let source = source_with(&ROUTE, &inline(KEY).encode_to_vec());
-    let builder = XdsServer::builder(Arc::new(source));
+    let builder = XdsServer::builder(Arc::new(source.clone()));
     let xds = builder.with_resend_after_restart(false).build();
     let mut local = subscriber(&xds, "local", "127.0.0.1:1", &ROUTE).await;
     let resumption = DiscoveryRequest {
@@ -154,6 +154,12 @@ async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
     let client = open_from(&xds, SOTW, REMOTE).await;
     client.send(&resumption);
     assert!(!is_served(client).await);
+    let settled = &source.state().settled;
+    assert_eq!(
+        *settled,
+        [1],
+        "the last turn can have a NACK, so the source gets it"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,23 +15,15 @@ pub(crate) struct LastSettlement {
     /// The last settlement that the stream has reported.
     last: Option<Settlement>,
     /// The NACKs because of which it is rejecting, as far as they are known. Later turns omit a NACK whose correction is in flight.
-    rejections: Box<[Rejection]>,
+    pub(crate) rejections: Box<[Rejection]>,
     /// The cache's entry of the stream. `None` if the cache wakes the stream for each publication.
-    cache_entry: Option<Arc<dyn IdleProgress>>,
+    pub(crate) cache_entry: Option<Arc<dyn IdleProgress>>,
 }
 
 impl LastSettlement {
-    pub(crate) fn set_cache_entry(&mut self, entry: Arc<dyn IdleProgress>) {
-        self.cache_entry = Some(entry);
-    }
-
     pub(crate) fn set(&mut self, settlement: Settlement, rejections: Vec<Rejection>) {
         self.last = Some(settlement);
         self.rejections = rejections.into();
-    }
-
-    pub(crate) fn rejections(&self) -> &[Rejection] {
-        &self.rejections
     }
 
     /// Whether the client rejected a resource at its last settlement.

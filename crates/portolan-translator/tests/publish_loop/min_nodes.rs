@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portolan_core::internal::{
-    Blame, ClientProgress, GroupProgress, RejectedVersion, TypeProgress, ViewKey,
+    Blame, ClientProgress, GroupProgress, RejectedVersion, TypeProgress,
 };
 use portolan_core::well_known::CLUSTER;
 use portolan_core::{DeliverySink, RejectedResource, Resource, Settlement, ViewId};
@@ -36,8 +36,10 @@ impl Bed {
             version: Resource::builder(CLUSTER, "x", Vec::new()).build().unwrap(),
             is_removed: false,
         });
-        let mut client = ClientProgress::new(ViewKey::unique(), None);
-        client.types.push(clusters);
+        let client = ClientProgress {
+            types: vec![clusters],
+            ..ClientProgress::default()
+        };
         let progress = GroupProgress {
             settlement: Some(Settlement::new(generation, true)),
             client: Some(&Arc::new(client)),

@@ -6,6 +6,7 @@ use std::assert_matches;
 use std::pin::pin;
 use std::sync::Arc;
 
+use portolan_core::internal::GroupProgress;
 use portolan_core::{DeliverySink, Generation, Settlement, ViewId};
 use portolan_translator::{PublishError, Publishing, WaitScope};
 use tokio::task::JoinSet;
@@ -78,8 +79,13 @@ async fn a_wait_for_groups_or_nodes_passes_another_tenants_translation() {
                 assert!(is_blocked(&mut wait).await, "the node has not ACKed");
             }
             generation = generation.next();
-            let ack = Settlement::new(generation, false);
-            tenants.tracker.settled(&small, ViewId::new(0), ack);
+            let progress = GroupProgress {
+                settlement: Some(Settlement::new(generation, false)),
+                ..GroupProgress::default()
+            };
+            tenants
+                .tracker
+                .turn_ended(&small, ViewId::new(0), &progress);
 
             let report = promptly(wait).await.unwrap();
             assert!(report.is_accepted(), "{kind:?}: {report:?}");

@@ -2,6 +2,7 @@
 
 use std::assert_matches;
 
+use portolan_core::internal::GroupProgress;
 use portolan_core::{DeliverySink, Generation, Node, Settlement, ViewId};
 use portolan_translator::{
     Change, NodeOutcome, Outcome, Publishing, WaitError, WaitReport, WaitScope,
@@ -23,9 +24,12 @@ impl Bed {
     }
 
     pub(crate) fn stream_settles(&self, view: u64, group: &str, generation: Generation) {
-        let settlement = Settlement::new(generation, false);
+        let progress = GroupProgress {
+            settlement: Some(Settlement::new(generation, false)),
+            ..GroupProgress::default()
+        };
         self.tracker
-            .settled(&group.to_owned(), ViewId::new(view), settlement);
+            .turn_ended(&group.to_owned(), ViewId::new(view), &progress);
     }
 
     pub(crate) fn generation(&self, group: &str) -> Generation {

@@ -134,3 +134,30 @@ fn a_new_kind_of_the_same_snapshot_reaches_the_session() {
         assert!(origin.is_foreign(&ENDPOINT) && !origin.is_foreign(&CLUSTER));
     }
 }
+
+#[test]
+fn a_type_is_foreign_if_any_mux_on_its_way_leaves_it_to_other_parts() {
+    use portolan_core::well_known::{LISTENER, ROUTE};
+
+    let nest = |source: Arc<dyn Source>, routed: [TypeUrl; 2]| {
+        let mut mux = MuxCache::builder();
+        let part = mux.part("routed", source);
+        for url in routed {
+            mux.route(url, [part]);
+        }
+        let part = mux.part("others", Arc::new(Own::default()));
+        mux.otherwise([part]);
+        mux.build()
+    };
+    let foreign = |mux: &MuxCache| {
+        let publication = load(&*open(mux, "n"));
+        let origin = &Origins::of(&publication).as_slice()[0];
+        [CLUSTER, ENDPOINT, LISTENER, ROUTE].map(|url| origin.is_foreign(&url))
+    };
+    let (part, source) = Part::new();
+    part.publish(clusters(&["a"]));
+    let inner = nest(source, [CLUSTER, ENDPOINT]);
+    assert_eq!(foreign(&inner), [false, false, true, true]);
+    let outer = nest(Arc::new(inner), [CLUSTER, LISTENER]);
+    assert_eq!(foreign(&outer), [false, true, true, true]);
+}

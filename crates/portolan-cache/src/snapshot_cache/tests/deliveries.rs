@@ -1,8 +1,8 @@
 use std::sync::Mutex;
 
 use portolan_core::internal::{Origins, SnapshotKind};
-use portolan_core::well_known::CLUSTER;
-use portolan_core::{DeliverySink, Settlement, TurnEnd, TypeUrl, ViewId};
+use portolan_core::well_known::{CLUSTER, LISTENER};
+use portolan_core::{DeliverySink, ReportedVersions, Settlement, TurnEnd, TypeUrl, ViewId};
 
 use super::*;
 
@@ -30,6 +30,10 @@ impl DeliverySink<String> for Sink {
         assert!(!settlement.is_rejecting(), "a panic in the sink");
         let generation = settlement.generation().get();
         self.note(group, view, &format!("settled on {generation}"));
+    }
+
+    fn resumed(&self, group: &String, view: ViewId) {
+        self.note(group, view, "resumed");
     }
 
     fn closed(&self, group: &String, view: ViewId) {
@@ -106,5 +110,20 @@ fn a_panic_in_a_sink_does_not_affect_other_sinks_or_events() {
     settle(&*stream.view, SnapshotKind::Model, &[]);
     for sink in &sinks {
         assert_eq!(sink.events(), ["a/0 settled on 1"]);
+    }
+}
+
+#[test]
+fn only_a_version_in_the_first_request_of_a_type_resumes_a_stream() {
+    for (second_type, expected) in [(CLUSTER, &[][..]), (LISTENER, &["a/0 resumed"])] {
+        let sink = Arc::new(Sink::default());
+        let (writer, reader) = cache_with(std::slice::from_ref(&sink));
+        let _ = writer.set(&key("a"), snapshot("1"));
+        let mut stream = Stream::open(&reader, "a");
+        let view = &mut stream.view;
+        view.request_received(CLUSTER.as_str(), ReportedVersions::OfSet(""));
+        view.load().unwrap();
+        view.request_received(second_type.as_str(), ReportedVersions::OfSet("1"));
+        assert_eq!(sink.events()[1..], *expected);
     }
 }

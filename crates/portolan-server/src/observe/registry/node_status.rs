@@ -1,7 +1,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::internal::{MissingResource, MissingSecret, StreamKind, WaitingHost};
+use portolan_core::internal::{
+    IdleProgress, MissingResource, MissingSecret, StreamKind, WaitingHost,
+};
 use portolan_core::{Generation, Node, Settlement, TypeUrl};
 
 use super::{Index, Slot, StreamProgress, TypeStatus};
@@ -99,29 +101,37 @@ pub struct StreamStatus {
     info: StreamInfo,
     connected: SystemTime,
     progress: StreamProgress,
+    /// These three are in the numbers of the group. With several sources, those of `progress` differ.
+    group_generation: Option<Generation>,
     group_settlement: Option<Settlement>,
+    group_before_removals: Option<Settlement>,
 }
 
 impl StreamStatus {
     fn of(slot: &Slot) -> Self {
-        let mut progress = slot.progress().clone();
-        let idle_progress = slot.info.idle_progress();
-        let settled = idle_progress.and_then(|idle_progress| idle_progress.settled());
-        let group_settlement =
-            if idle_progress.is_some_and(|idle_progress| idle_progress.is_of_part()) {
-                settled.map(|(_, settlement)| settlement)
-            } else {
-                if let Some((since, reaching)) = settled {
-                    progress.skip_to(since, reaching.generation());
-                }
-                progress.settlement
-            };
-        Self {
+        let mut status = Self {
             info: slot.info.clone(),
             connected: slot.connected,
-            progress,
-            group_settlement,
+            group_generation: None,
+            group_settlement: None,
+            group_before_removals: None,
+            progress: slot.progress().clone(),
+        };
+        let idle_progress = slot.info.idle_progress();
+        let settled = idle_progress.and_then(IdleProgress::settled);
+        if let Some(of_part) = idle_progress.filter(|of| of.is_of_part()) {
+            // Only the cache of the group knows its numbers, and it keeps only the answers.
+            status.group_settlement = settled.map(|(_, settlement)| settlement);
+            status.group_before_removals = of_part.answer_before_removals();
+            return status;
         }
+        if let Some((since, reaching)) = settled {
+            status.progress.skip_to(since, reaching.generation());
+        }
+        status.group_generation = status.progress.generation;
+        status.group_settlement = status.progress.settlement;
+        status.group_before_removals = status.progress.answers.before_removals;
+        status
     }
 
     /// The client, the service and the method of the stream.
@@ -167,37 +177,27 @@ impl StreamStatus {
     #[doc(hidden)]
     #[must_use]
     pub fn answer_to(&self, publication: Generation) -> Option<Settlement> {
-        let answer = self.group_answer();
-        if let Some(answer) = answer.filter(|answer| answer.generation() >= publication) {
-            return Some(answer);
-        }
-        // With several sources, a record has the stream's own numbers. The newest of these has the group's newest publication.
-        if self.has_own_numbers() {
-            return self.progress.awaits_only_removals();
-        }
-        None
+        self.group_answer()
+            .filter(|answer| answer.generation() >= publication)
     }
 
-    /// Like [`group_settlement`](Self::group_settlement), but does not wait for delayed removals if the server has one source.
+    /// Like [`group_settlement`](Self::group_settlement), but does not wait for delayed removals.
     #[doc(hidden)]
     #[must_use]
     pub fn group_answer(&self) -> Option<Settlement> {
-        let Some(answered) = self.progress.answers.before_removals else {
-            return self.group_settlement;
-        };
-        let settled = self.group_settlement.map(Settlement::generation);
-        if self.has_own_numbers() || settled >= Some(answered.generation()) {
-            return self.group_settlement;
-        }
-        Some(answered)
+        // Of two answers to one publication, the settlement is the later one, and `max_by_key` returns the last.
+        let answers = self
+            .group_before_removals
+            .into_iter()
+            .chain(self.group_settlement);
+        answers.max_by_key(|answer| answer.generation())
     }
 
-    /// Whether the generations of the stream are not those of its group, because the server has several sources.
+    /// Whether the stream is known to have loaded this publication of its [group](StreamInfo::group), or a later one.
     #[doc(hidden)]
     #[must_use]
-    pub fn has_own_numbers(&self) -> bool {
-        let idle_progress = self.info.idle_progress();
-        idle_progress.is_some_and(|idle_progress| idle_progress.is_of_part())
+    pub fn has_loaded(&self, publication: Generation) -> bool {
+        self.group_generation >= Some(publication) || self.answer_to(publication).is_some()
     }
 
     /// The secrets that the client requests in vain although a published resource needs them, and since when there are any.

@@ -1,9 +1,10 @@
 //! The parts of the session's [record](DeliveryRecord) that the status and the callbacks need.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use portolan_core::internal::{DeliveryRecord, MissingResource, MissingSecret, WaitingHost};
+use portolan_core::internal::{Blame, DeliveryRecord, MissingResource, MissingSecret, WaitingHost};
 use portolan_core::well_known::SECRET;
 use portolan_core::{RejectedResource, Settlement, Snapshot, TurnEnd, TypeUrl};
 
@@ -80,10 +81,11 @@ impl RecordSummary {
     }
 
     fn update_faults(&mut self, record: &DeliveryRecord, published: &Snapshot) -> bool {
-        let rejected = &record.lasting_nacks;
-        if self.faults.is_none() && rejected.is_empty() && record.missing_secrets.is_empty() {
+        if self.faults.is_none() && record.rejected.is_empty() && record.missing_secrets.is_empty()
+        {
             return false;
         }
+        let rejected = self.lasting_nacks(record);
         let rejects_secret_files = rejected
             .iter()
             .filter(|resource| resource.type_url == SECRET)
@@ -104,13 +106,38 @@ impl RecordSummary {
             self.faults = None;
         } else {
             self.faults = Some(Arc::new(Faults {
-                rejected: rejected.clone(),
+                rejected,
                 rejects_secret_files,
                 missing_secrets: record.missing_secrets.clone(),
                 missing_since,
             }));
         }
         true
+    }
+
+    /// Continues [`Faults::rejected`]. Unlike in the record, a resource stays until the client has answered its next version.
+    fn lasting_nacks(&self, record: &DeliveryRecord) -> Vec<RejectedResource> {
+        // A NACKed resource is re-sent with each change of its neighbours. Only the client's answer shows whether it is still rejected.
+        let mut by_key = BTreeMap::new();
+        for resource in self.rejected() {
+            if record.unanswered.contains(&resource.type_url) {
+                by_key.insert((&resource.type_url, &resource.name), resource);
+            }
+        }
+        for resource in &record.rejected {
+            let key = (&resource.type_url, &resource.name);
+            if resource.is_published && resource.blame != Blame::Applied {
+                by_key.insert(key, resource);
+            } else {
+                by_key.remove(&key);
+            }
+        }
+        let mut rejected = Vec::from_iter(by_key.into_values().cloned());
+        for resource in &mut rejected {
+            // This mark changes with each edit of a rejected resource, which must not repeat `Callbacks::rejected`.
+            resource.is_unsent = false;
+        }
+        rejected
     }
 
     pub(crate) fn rejected(&self) -> &[RejectedResource] {

@@ -20,21 +20,14 @@ impl Driver<'_> {
     pub(super) fn next_response(&mut self, now: Duration) -> Result<Option<Response>, CloseReason> {
         loop {
             let output = self.session.poll(now, &self.view);
-            let end = match &output {
-                Some(Output::TurnEnd(turn)) => Some(turn.as_turn_end()),
-                _ => None,
-            };
-            // A turn that only lets a transition go on counts as one with the next, which sends the change.
-            let is_continued =
-                end.is_some_and(|end| !end.progress.is_settled && self.session.is_turn_due());
-            if !is_continued {
-                self.report_turn(matches!(output, Some(Output::Response(_))));
+            if let Some(Output::TurnEnd(turn)) = &output {
+                // The session has forgotten the NACKs of this turn, so the source must get it even if the stream is refused.
+                self.end_turn(&turn.as_turn_end());
+            } else {
+                self.report_turn(output.is_some());
             }
             if let Some(secret) = self.view.take_resumed_secret() {
                 return Err(self.stream.refuse_secret(&secret));
-            }
-            if let Some(end) = &end {
-                self.end_turn(end);
             }
             match output {
                 Some(Output::Response(response)) => return Ok(Some(response)),
@@ -47,6 +40,11 @@ impl Driver<'_> {
     /// Passes a turn to the status, the source and the user's callbacks, in this order. The source can end a publisher's wait, and
     /// that publisher may read the status immediately.
     fn end_turn(&mut self, end: &TurnEnd<'_>) {
+        // A turn that only lets a transition go on counts as one with the next, which sends the change.
+        let is_continued = !end.progress.is_settled && self.session.is_turn_due();
+        if !is_continued {
+            self.report_turn(false);
+        }
         let has_other_nacks =
             self.summary.update(end) && self.stream.record.answered(self.summary.clone());
         for event in self.session.events().skip(self.recorded_events) {

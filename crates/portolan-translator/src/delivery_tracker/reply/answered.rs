@@ -3,7 +3,7 @@
 //! A settlement needs all resources of a publication, and so never comes while neighbours keep changing. The status of a part needs
 //! only its own resources and their referrers.
 
-use portolan_core::internal::{Checkpoint, ClientProgress, TypeProgress};
+use portolan_core::internal::{Checkpoint, ClientProgress, SubstituteTurn, TypeProgress};
 use portolan_core::well_known::{CLUSTER, SECRET};
 use portolan_core::{Generation, Name, TypeUrl};
 
@@ -85,15 +85,13 @@ pub(super) fn has_followed(progress: &ClientProgress, referrer: &Referrer) -> bo
     reaches(answered, referrer.since)
 }
 
-/// Whether steering has taken one of the results from the client, which has not ACKed it since.
+/// Whether a snapshot of steering has taken one of the results from the client, which has not ACKed it since.
 pub(super) fn has_lost(
     progress: &ClientProgress,
+    substitute: &SubstituteTurn,
     outputs: &[PartOutput<'_>],
     context: &dyn PartContext,
 ) -> bool {
-    let Some(substitute) = &progress.substitute else {
-        return false;
-    };
     let is_void = |turn: Option<Checkpoint>| turn.is_none_or(|own| own.turn <= substitute.turn);
     // A NACK is an answer too, but the client keeps the version from before it.
     let lacks_share = |share: Share<'_>| {

@@ -2,14 +2,14 @@
 
 mod replies;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use portolan_core::internal::{
-    Blame, ClientProgress, RejectedVersion, TypeNack, TypeProgress, ViewKey,
-};
+use portolan_core::internal::{Blame, ClientProgress, RejectedVersion, TypeNack, TypeProgress};
 use portolan_core::well_known::{CLUSTER, LISTENER};
-use portolan_core::{RejectedResource, Resource, TypeUrl};
+use portolan_core::{RejectedResource, Resource, Settlement, TypeUrl};
 use proptest::prelude::*;
+use tokio::time::timeout;
 
 use super::*;
 
@@ -17,6 +17,28 @@ const FOREVER: Duration = Duration::from_hours(1);
 
 type Tracker = DeliveryTracker<&'static str>;
 type Outcomes = BTreeMap<Arc<str>, NodeOutcome>;
+
+impl Tracker {
+    fn settled(&self, group: &&'static str, view: ViewId, settlement: Settlement) {
+        let progress = GroupProgress {
+            settlement: Some(settlement),
+            ..GroupProgress::default()
+        };
+        self.turn_ended(group, view, &progress);
+    }
+
+    async fn wait(
+        &self,
+        group: &&'static str,
+        generation: Generation,
+        deadline: Duration,
+    ) -> Outcomes {
+        let wait = self.begin(&WaitScope::groups([*group]));
+        wait.set_target(group, generation, None);
+        let _elapsed = timeout(deadline, wait.settled()).await;
+        wait.end().remove(group).unwrap_or_default().nodes
+    }
+}
 
 fn generation(number: u64) -> Generation {
     (0..number).fold(Generation::default(), |generation, _| generation.next())
@@ -48,8 +70,10 @@ fn rejecting(url: TypeUrl, message: Option<&str>) -> TypeProgress {
 }
 
 fn settle_rejecting(tracker: &Tracker, view: u64, number: u64, types: Vec<TypeProgress>) {
-    let mut client = ClientProgress::new(ViewKey::unique(), None);
-    client.types = types;
+    let client = ClientProgress {
+        types,
+        ..ClientProgress::default()
+    };
     let progress = GroupProgress {
         settlement: Some(Settlement::new(generation(number), true)),
         client: Some(&Arc::new(client)),
@@ -69,7 +93,7 @@ fn end(wait: Wait<'_, &'static str>) -> Outcomes {
 }
 
 fn is_over(wait: &Wait<'_, &'static str>) -> bool {
-    let mut settled = std::pin::pin!(wait.all_complete());
+    let mut settled = std::pin::pin!(wait.pending.all_complete());
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     settled.as_mut().poll(&mut context).is_ready()
 }
@@ -278,7 +302,7 @@ fn a_skipped_group_does_not_delay_the_wait() {
     let tracker = Tracker::new();
     open(&tracker, 1, "a");
     let wait = begin(&tracker, 1);
-    wait.skip(&"g");
+    wait.end_of(&"g");
     assert!(is_over(&wait));
     assert!(end(wait).is_empty());
 }
@@ -301,7 +325,7 @@ fn a_settlement_keeps_the_last_nacks_of_the_types_that_it_rejects() {
     assert_eq!(end(begin(&tracker, 1))["a"], nacked(&[(&CLUSTER, "new")]));
 
     let corrected = GroupProgress {
-        client: Some(&Arc::new(ClientProgress::new(ViewKey::unique(), None))),
+        client: Some(&Arc::default()),
         ..GroupProgress::default()
     };
     tracker.turn_ended(&"g", ViewId::new(1), &corrected);

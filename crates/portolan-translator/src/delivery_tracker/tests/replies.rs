@@ -2,7 +2,7 @@
 
 use portolan_analysis::pieces::Piece;
 use portolan_core::Snapshot;
-use portolan_core::internal::{Checkpoint, NackedResource, Substitute};
+use portolan_core::internal::{Checkpoint, NackedResource, Substitute, SubstituteTurn};
 use portolan_core::well_known::ROUTE;
 
 use super::*;
@@ -64,6 +64,10 @@ struct Unaffected {
 }
 
 impl IdleProgress for Unaffected {
+    fn answer_before_removals(&self) -> Option<Settlement> {
+        None
+    }
+
     fn settled(&self) -> Option<(Generation, Settlement)> {
         let through = Settlement::new(generation(self.through), false);
         Some((generation(self.settled), through))
@@ -117,9 +121,12 @@ fn invalid(first: u64, newest: u64, message: &str) -> NackedResource {
 
 /// The progress after the turn of a publication.
 fn client(number: u64, types: Vec<TypeProgress>) -> ClientProgress {
-    let mut client = ClientProgress::new(ViewKey::unique(), Some(turn(number)));
-    client.types = types;
-    client.has_own_nack = true;
+    let client = ClientProgress {
+        model_turn: Some(turn(number)),
+        types,
+        has_own_nack: true,
+        ..ClientProgress::default()
+    };
     client
 }
 
@@ -292,12 +299,36 @@ fn a_nack_is_no_verdict_on_a_version_that_may_still_be_valid() {
 }
 
 #[test]
+fn the_nack_of_a_suspect_does_not_restore_a_result_that_steering_has_taken() {
+    for (kept, expected) in [(5, "pending"), (7, "ACKed")] {
+        let suspect = NackedResource {
+            kept: Some(turn(kept)),
+            is_cause: false,
+            ..invalid(8, 8, "another cluster")
+        };
+        let mut progress = with_nack(8, CLUSTER, suspect);
+        progress.substitute = Some(Substitute {
+            turns: vec![SubstituteTurn {
+                turn: 6,
+                snapshot: Snapshot::empty(),
+            }],
+            is_current: false,
+            is_acked: false,
+        });
+        let tracker = reporting(progress);
+        assert_eq!(reply_to_resource(&tracker, CLUSTER, 4), expected);
+    }
+}
+
+#[test]
 fn a_result_that_steering_has_taken_needs_an_answer_after_that_turn() {
     for (answered_in, expected) in [(5, "pending"), (7, "ACKed")] {
         let mut progress = client(7, vec![answered(CLUSTER, answered_in)]);
         progress.substitute = Some(Substitute {
-            snapshot: Snapshot::empty(),
-            turn: 6,
+            turns: vec![SubstituteTurn {
+                turn: 6,
+                snapshot: Snapshot::empty(),
+            }],
             is_current: false,
             is_acked: false,
         });

@@ -9,16 +9,43 @@
 //! | the client ACKs the cluster | cluster response (6), route response (5) |
 //! | the client ACKs the route | cluster response (6) |
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portolan_core::internal::{Blame, ClientProgress, Delays, RejectedVersion, TypeProgress};
-use portolan_core::{Generation, Name, TypeUrl};
+use portolan_core::well_known::CLUSTER;
+use portolan_core::{Generation, Name, Snapshot, TypeUrl};
 
 use super::outcome::{NodeOutcome, Rejection};
-use super::target::{DelayedRemovals, Target};
 
 /// The maximum number of different messages that an outcome has for one type.
 const MAX_MESSAGES: usize = 8;
+
+/// The publication that a wait expects the nodes of one group to answer.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) generation: Generation,
+    /// The content of the publication, if known. A stream that skips from publication 4 to 7 cannot tell which of 5, 6 and 7 made a
+    /// change, so without the content all these changes count for 5.
+    pub(crate) snapshot: Option<Snapshot>,
+    pub(crate) removals: DelayedRemovals,
+}
+
+/// Which of the removals that a transition delays a wait includes.
+#[derive(Clone, Debug)]
+pub(crate) enum DelayedRemovals {
+    All,
+    OfClusters(Arc<BTreeSet<Name>>),
+}
+
+impl DelayedRemovals {
+    fn includes(&self, url: &TypeUrl, name: &Name) -> bool {
+        match self {
+            Self::All => true,
+            Self::OfClusters(clusters) => *url == CLUSTER && clusters.contains(name),
+        }
+    }
+}
 
 /// The outcome of a wait, or `None` while it is pending. A NACK does not wait for the other types.
 pub(crate) fn outcome(progress: &ClientProgress, target: &Target) -> Option<NodeOutcome> {
@@ -91,6 +118,10 @@ fn own_types(progress: &ClientProgress) -> impl Iterator<Item = &TypeProgress> {
 
 /// The outcome if the client has NACKed a type in the target or a later publication.
 fn nack(progress: &TypeProgress, target: &Target, loaded: Generation) -> Option<NodeOutcome> {
+    // The client NACKs a resource for a cluster or a secret that it has yet to accept. Its answer to the repair decides.
+    if progress.awaits_repair {
+        return None;
+    }
     // Without a newer publication, the rejected resources decide soon. The session may still resolve the NACK by re-sending some.
     if let Some(nack) = &progress.last_nack
         && nack.is_decisive

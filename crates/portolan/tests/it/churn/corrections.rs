@@ -69,6 +69,29 @@ async fn each_edit_of_a_host_in_shared_routes_gets_its_own_verdict() {
     }
 }
 
+/// Envoy NACKs the listener for a secret that it has NACKed. The correction changes only the secret.
+#[tokio::test(start_paused = true)]
+async fn the_correction_of_a_secret_does_not_get_the_nack_of_its_listener() {
+    let plane = start(&["first", "shop"]).await;
+    let mut client = envoy(&plane, &["first", "shop", "shared"]).await;
+    put(&plane, "shop", 1).await;
+    let invalid = next_of(&mut client, &SECRET).await;
+    client.nack(&invalid, "invalid");
+    put(&plane, "shared", 0).await;
+    let listeners = next_of(&mut client, &LISTENER).await;
+    client.nack(&listeners, "invalid secret");
+    ack_all(&mut client).await;
+
+    put(&plane, "shop", 2).await;
+    let publisher = plane.publisher().clone();
+    let deadline = Duration::from_mins(1);
+    let wait = tokio::spawn(async move { publisher.wait(WaitScope::all(), deadline).await });
+    sleep(Duration::from_secs(1)).await;
+    assert!(!wait.is_finished());
+    ack_all(&mut client).await;
+    assert!(wait.await.unwrap().unwrap().is_accepted());
+}
+
 /// The draining chain of the deleted host keeps the rejected secret, so Envoy NACKs a listener that arrives before the new one.
 #[tokio::test(start_paused = true)]
 async fn a_listener_that_is_nacked_for_its_old_secret_has_no_verdict_until_its_retry() {

@@ -257,3 +257,45 @@ async fn a_host_is_pending_while_a_settled_client_has_not_answered_its_new_subsc
     client.ack(&secrets);
     assert_eq!(state(&plane, "shop").await, Live);
 }
+
+/// The NACK of the secret of `invalid` outlasts all rollbacks. The first one keeps `shop`, and the second one takes it.
+#[cfg(feature = "steering")]
+#[tokio::test(start_paused = true)]
+async fn a_second_rollback_voids_the_acks_since_the_first_and_a_nack_restores_none() {
+    use portolan::steering::{Steering, Until};
+
+    use super::gateway::{builder, start_with};
+
+    let hosts = ["first", "invalid", "shared-shop", "shared-blog"];
+    let plane = start_with(builder().with_steering(Steering::builder()), &hosts[..2]).await;
+    let steering = plane.steering().unwrap();
+    let mut client = envoy(&plane, &hosts).await;
+    put(&plane, "invalid", 1).await;
+    let invalid = next_of(&mut client, &SECRET).await;
+    client.nack(&invalid, "invalid");
+    let mut targets = Vec::new();
+    for host in &hosts[2..] {
+        ack_all(&mut client).await;
+        targets.push(steering.status("edge").unwrap().model);
+        put(&plane, host, 0).await;
+    }
+    ack_all(&mut client).await;
+
+    for (target, taken) in [(targets[1], "shared-blog"), (targets[0], "shared-shop")] {
+        assert_eq!(state(&plane, taken).await, Live);
+        let rollback = steering.rollback("edge", target, Until::Released);
+        rollback.await.unwrap();
+        ack_all(&mut client).await;
+        steering.release("edge").await.unwrap();
+        let listeners = next_of(&mut client, &LISTENER).await;
+        ack_all(&mut client).await;
+        assert_eq!(state(&plane, taken).await, Pending);
+        assert_eq!(state(&plane, "first").await, Live);
+        client.nack(&listeners, "port in use");
+        assert_ne!(state(&plane, taken).await, Live);
+
+        put(&plane, &format!("shared-after-{taken}"), 0).await;
+        ack_all(&mut client).await;
+        assert_eq!(state(&plane, taken).await, Live);
+    }
+}

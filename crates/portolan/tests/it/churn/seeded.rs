@@ -149,7 +149,8 @@ async fn no_verdict_precedes_the_answers_of_a_distant_envoy() {
     assert!(live_edits > histories as usize, "{live_edits}");
 }
 
-/// A rollback takes a new host and the edit of an old one. The release follows before or after Envoy has answered the rollback.
+/// A rollback takes a new host and the edit of an old one. The release follows before or after Envoy has answered the rollback. Each
+/// history has two rollbacks, and half of them have an invalid host, whose NACK outlasts both.
 #[cfg(feature = "steering")]
 #[tokio::test(start_paused = true)]
 async fn no_part_is_live_before_a_distant_envoy_has_it_again_after_a_rollback() {
@@ -167,6 +168,9 @@ async fn no_part_is_live_before_a_distant_envoy_has_it_again_after_a_rollback() 
             builder = builder.with_source([RUNTIME], reader);
         }
         let mut history = play(seed, builder, false).await;
+        if seed % 4 >= 2 {
+            history.put("invalid".to_owned(), 99).await;
+        }
         let steering = history.plane.steering().unwrap().clone();
         let before = steering.status("edge").unwrap().model;
         history.put("first".to_owned(), 100).await;
@@ -175,25 +179,29 @@ async fn no_part_is_live_before_a_distant_envoy_has_it_again_after_a_rollback() 
             history.tick().await;
         }
 
-        let rollback = steering.rollback("edge", before, Until::Released);
-        rollback.await.unwrap();
-        let released_at = rng.u32(..150);
-        for millis in 0..released_at + 200 {
-            if millis == released_at {
-                steering.release("edge").await.unwrap();
-            }
-            if rng.u8(..40) == 0 {
-                let layer = Resource::builder(RUNTIME, "layer", millis.to_string());
-                runtime.replace_all([layer]).map(drop).unwrap();
-            }
-            history.tick().await;
-            for (host, revision) in &history.hosts {
-                let status = history.plane.publisher().part_status(HOST, host);
-                let is_live = status.state() == PartState::Live;
-                let is_served = history.envoy.serves(host, *revision);
-                assert!(is_served || !is_live, "seed {seed}: {host} at {millis} ms");
-                let is_last = millis == released_at + 199;
-                assert!(is_live || !is_last, "seed {seed}: {host} is {status}");
+        history.hosts.remove("invalid");
+
+        for _ in 0..2 {
+            let rollback = steering.rollback("edge", before, Until::Released);
+            rollback.await.unwrap();
+            let released_at = rng.u32(..150);
+            for millis in 0..released_at + 200 {
+                if millis == released_at {
+                    steering.release("edge").await.unwrap();
+                }
+                if rng.u8(..40) == 0 {
+                    let layer = Resource::builder(RUNTIME, "layer", millis.to_string());
+                    runtime.replace_all([layer]).map(drop).unwrap();
+                }
+                history.tick().await;
+                for (host, revision) in &history.hosts {
+                    let status = history.plane.publisher().part_status(HOST, host);
+                    let is_live = status.state() == PartState::Live;
+                    let is_served = history.envoy.serves(host, *revision);
+                    assert!(is_served || !is_live, "seed {seed}: {host} at {millis} ms");
+                    let is_last = millis == released_at + 199;
+                    assert!(is_live || !is_last, "seed {seed}: {host} is {status}");
+                }
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portolan::core::internal::{
-    Checkpoint, ClientProgress, GroupProgress, NackedResource, TypeProgress, ViewKey,
+    Checkpoint, ClientProgress, GroupProgress, NackedResource, TypeProgress,
 };
 use portolan::core::{DeliverySink, Generation, Settlement, ViewId};
 use portolan::prelude::*;
@@ -47,9 +47,12 @@ impl Fleet {
     }
 
     fn ack(&self, node: u64) {
-        let settlement = Settlement::new(self.generation(), false);
+        let progress = GroupProgress {
+            settlement: Some(Settlement::new(self.generation(), false)),
+            ..GroupProgress::default()
+        };
         let view = ViewId::new(node);
-        self.tracker.settled(&"b".to_owned(), view, settlement);
+        self.tracker.turn_ended(&"b".to_owned(), view, &progress);
     }
 
     /// The node answers the newest publication, but keeps the route configuration `shop` of an earlier one.
@@ -74,9 +77,12 @@ impl Fleet {
         };
         let mut routes = TypeProgress::new(well_known::ROUTE, Some(turn(newest)));
         routes.nacked.insert("shop".into(), shop);
-        let mut client = ClientProgress::new(ViewKey::unique(), Some(turn(newest)));
-        client.types.push(routes);
-        client.has_own_nack = true;
+        let client = ClientProgress {
+            model_turn: Some(turn(newest)),
+            types: vec![routes],
+            has_own_nack: true,
+            ..ClientProgress::default()
+        };
         let progress = GroupProgress {
             settlement: Some(Settlement::new(newest, true)),
             client: Some(&Arc::new(client)),

@@ -284,3 +284,99 @@ async fn an_unchanged_nacked_resource_ends_a_wait_while_its_type_stays_busy() {
     let expected = "NACKed: envoy.config.route.v3.RouteConfiguration: no";
     assert_eq!(outcome(&mut wait).await, expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_forgotten_response_completes_no_publication_while_its_type_stays_busy() {
+    let plane = start();
+    let mut client = connect(&plane).await;
+    let mut first = publish(&plane, site("old", 1), WaitScope::all()).await;
+    for revision in 2..=FLOOD {
+        plane.publish(site("old", revision)).await.unwrap();
+        sleep(PACING).await;
+    }
+    let _forgotten = client.next().await.unwrap();
+    for _ in 2..FLOOD {
+        client.accept().await.unwrap();
+    }
+    let last_of_flood = client.next().await.unwrap();
+    plane.publish(site("old", FLOOD + 1)).await.unwrap();
+    sleep(PACING).await;
+    client.ack(&last_of_flood);
+    assert_eq!(outcome(&mut first).await, "pending");
+    ack_all(&mut client).await;
+    assert_eq!(outcome(&mut first).await, "superseded by 72");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_the_cluster_that_a_nacked_listener_lacks_includes_the_repair() {
+    for (is_busy, error, expected) in [
+        (false, None, "ACKed"),
+        (true, None, "superseded by 4"),
+        (
+            false,
+            Some("port"),
+            "NACKed: envoy.config.listener.v3.Listener: port",
+        ),
+    ] {
+        let builder = ControlPlane::builder(NodeCluster::default(), translate);
+        let plane = builder.with_publish_loop(|of| of.without_checks()).start();
+        let mut client = connect(&plane).await;
+        let mut model = site("old", 0);
+        model.tcp = Some("late");
+        let mut lacking = publish(&plane, model.clone(), WaitScope::all()).await;
+        let listeners = client.next().await.unwrap();
+        client.nack(&listeners, "unknown cluster");
+        assert!(outcome(&mut lacking).await.starts_with("NACKed"));
+
+        model.clusters.insert("late".into(), 0);
+        let mut wait = publish(&plane, model.clone(), WaitScope::all()).await;
+        if is_busy {
+            model.clusters.insert("web".into(), 2);
+            publish(&plane, model, WaitScope::all()).await;
+        }
+        assert_eq!(outcome(&mut wait).await, "pending");
+        assert_eq!(client.accept_names().await, ["late"]);
+        assert_eq!(outcome(&mut wait).await, "pending");
+        while let Some(response) = receive(&mut client).await {
+            if response.type_url == LISTENER.as_str() {
+                client.answer(&response, error);
+            }
+        }
+        assert_eq!(outcome(&mut wait).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_a_nacked_listener_does_not_use_postpones_no_nack() {
+    let plane = start();
+    let mut client = connect(&plane).await;
+    let mut model = site("old", 0);
+    model.tcp = Some("web");
+    publish(&plane, model.clone(), WaitScope::all()).await;
+    let listeners = client.next().await.unwrap();
+    client.nack(&listeners, "port");
+    model.clusters.insert("other".into(), 0);
+    let mut wait = publish(&plane, model, WaitScope::all()).await;
+    assert!(outcome(&mut wait).await.ends_with("Listener: port"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_status_behind_a_mux_has_an_answer_before_a_removal_in_the_numbers_of_the_group() {
+    let (endpoints, reader) = LinearCache::new(ENDPOINT).split();
+    let builder = ControlPlane::builder(NodeCluster::default(), translate);
+    let plane = builder.with_source([ENDPOINT], reader).start();
+    let mut client = connect(&plane).await;
+    for port in 1..4 {
+        let assignment = build::assignment("e", [([127, 0, 0, 1], port).into()]);
+        let replaced = endpoints.replace_all([assignment.to_resource()]);
+        replaced.map(drop).unwrap();
+        sleep(MOMENT).await;
+    }
+    plane.publish(site("new", 0)).await.unwrap();
+    ack_all(&mut client).await;
+    let status = plane.xds().status();
+    let node = status.nodes().next().unwrap();
+    let stream = &node.streams()[0];
+    let answers = [stream.group_settlement(), stream.group_answer()];
+    assert_eq!(answers.map(|of| of.unwrap().generation().get()), [1, 2]);
+}

@@ -84,12 +84,13 @@ impl Model {
         revisions
     }
 
-    /// Changes a route configuration or its cluster, or moves it to a new cluster.
-    fn change(&mut self, random: &mut Random, revision: u64) {
+    /// Changes a route configuration or its cluster, or moves it to a new cluster. A late cluster comes with its first change.
+    fn change(&mut self, random: &mut Random, revision: u64, has_late_clusters: bool) {
         let route = self.routes.values_mut().nth(random.below(2)).unwrap();
         match random.below(5) {
             0 | 1 => route.0 = revision,
             2 | 3 => drop(self.clusters.insert(route.1.clone(), revision)),
+            _ if has_late_clusters => *route = (revision, format!("late{revision}")),
             _ => {
                 self.clusters.remove(&route.1);
                 *route = (revision, format!("c{revision}"));
@@ -108,6 +109,8 @@ struct Setup {
     has_steering: bool,
     /// A start in which the client stays silent for more responses than the session remembers.
     has_flood: bool,
+    /// Route configurations that precede their clusters, instead of odd revisions. The client NACKs them until it has the cluster.
+    has_late_clusters: bool,
 }
 
 /// The events of all histories that the assertions depend on.
@@ -133,6 +136,8 @@ struct History<Q: Request> {
     acked: BTreeMap<String, (usize, u64)>,
     /// The resources of NACKed responses that the server has not sent since.
     dropped: Revisions,
+    /// The cluster of each published revision of a route configuration.
+    targets: BTreeMap<(String, u64), String>,
     has_rolled_back: bool,
     waits: Vec<(Revisions, JoinHandle<NodeOutcome>)>,
     log: Vec<String>,
@@ -152,6 +157,9 @@ impl<Q: Request<Response: Response>> History<Q> {
         if setup.has_steering {
             builder = builder.with_steering(portolan::steering::Steering::builder());
         }
+        if setup.has_late_clusters {
+            builder = builder.with_publish_loop(|of| of.without_checks());
+        }
         let plane = builder.start();
         plane.publish(model.clone()).await.unwrap();
         let client = Stream::<Q>::open(plane.xds().ads(), "n", &[CLUSTER]).await;
@@ -166,6 +174,7 @@ impl<Q: Request<Response: Response>> History<Q> {
             received: 0,
             acked: BTreeMap::new(),
             dropped: Revisions::new(),
+            targets: BTreeMap::new(),
             has_rolled_back: false,
             waits: Vec::new(),
             log: Vec::new(),
@@ -188,6 +197,9 @@ impl<Q: Request<Response: Response>> History<Q> {
         let mut scope = WaitScope::all();
         if self.random.below(2) == 0 {
             scope = scope.without_delayed_removals();
+        }
+        for (name, (revision, cluster)) in self.model.routes.clone() {
+            self.targets.insert((name, revision), cluster);
         }
         let target = self.model.revisions();
         self.log.push(format!("publish {target:?}"));
@@ -221,6 +233,12 @@ impl<Q: Request<Response: Response>> History<Q> {
         steering.rollback("n", *target, until).await.is_ok()
     }
 
+    /// The late cluster to which a revision of a route configuration refers.
+    fn late_cluster(&self, name: &str, revision: u64) -> Option<&String> {
+        let target = self.targets.get(&(name.to_owned(), revision));
+        target.filter(|cluster| cluster.starts_with("late"))
+    }
+
     /// Answers the response at this place among those in flight.
     fn answer(&mut self, at: usize) {
         let (number, response) = self.in_flight.remove(at).unwrap();
@@ -229,6 +247,16 @@ impl<Q: Request<Response: Response>> History<Q> {
         if revisions.values().any(|revision| revision % 2 == 1) {
             self.client.nack(&response, "odd");
             self.dropped.extend(revisions);
+            return;
+        }
+        let mut valid = revisions.clone();
+        valid.retain(|name, revision| {
+            let cluster = self.late_cluster(name, *revision);
+            cluster.is_none_or(|cluster| self.acked.contains_key(cluster))
+        });
+        if valid != revisions {
+            self.client.nack(&response, "unknown cluster");
+            self.dropped.extend(valid);
             return;
         }
         self.client.ack(&response);
@@ -279,7 +307,9 @@ impl<Q: Request<Response: Response>> History<Q> {
         let is_rejected = target.iter().any(|(name, revision)| {
             // If a fix overtakes the NACK, the server does not re-send the valid resources of that response.
             let is_lost = self.dropped.get(name) == Some(revision) && acked(name) < Some(revision);
-            revision % 2 == 1 || is_lost
+            let cluster = self.late_cluster(name, *revision);
+            let lacks_cluster = cluster.is_some_and(|cluster| !target.contains_key(cluster));
+            revision % 2 == 1 || is_lost || lacks_cluster
         });
         match outcome {
             NodeOutcome::Nacked { .. } => is_rejected,
@@ -330,8 +360,12 @@ async fn run_history<Q: Request<Response: Response>>(seed: u32, setup: Setup, co
             history.log.push("pause".to_owned());
             sleep(PACING).await;
         } else if history.in_flight.is_empty() || history.random.below(5) < 2 {
-            let revision = 2 * step + u64::from(history.random.below(7) == 0);
-            history.model.change(&mut history.random, revision);
+            let is_odd = history.random.below(7) == 0 && !setup.has_late_clusters;
+            let revision = 2 * step + u64::from(is_odd);
+            let random = &mut history.random;
+            history
+                .model
+                .change(random, revision, setup.has_late_clusters);
             history.publish().await;
         } else {
             let mut choices = 1;
@@ -394,7 +428,7 @@ async fn seeded_histories_with_rollbacks_report_no_early_ack() {
         let setup = Setup {
             has_mux,
             has_steering: true,
-            has_flood: false,
+            ..Setup::default()
         };
         run_both_variants(64, setup).await;
     }
@@ -407,4 +441,13 @@ async fn seeded_histories_with_forgotten_responses_report_no_early_ack() {
         ..Setup::default()
     };
     run_both_variants(16, setup).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn seeded_histories_with_late_clusters_report_no_repaired_nack() {
+    let setup = Setup {
+        has_late_clusters: true,
+        ..Setup::default()
+    };
+    run_both_variants(64, setup).await;
 }
