@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::status::event::Event;
 use crate::store::StoreError;
 
-/// With more pending changes than this, the store has been unreachable for a while.
+/// With more pending changes than this, the store has been unreachable for a while. A group then drops new votes, and merges its models.
 pub(crate) const BACKLOG: usize = 64;
 /// Each conflict means that another replica made progress.
 const MAX_CONFLICTS: usize = 32;
@@ -60,7 +60,7 @@ pub(crate) struct Ledger<S: Replicated> {
 pub(crate) struct Proposal<S> {
     pub(crate) state: S,
     pub(crate) events: Vec<Event>,
-    /// The number of pending changes that it includes.
+    /// The number of pending changes that it includes. `accept` removes them by position, so none may leave the ledger before.
     count: usize,
 }
 
@@ -124,7 +124,7 @@ impl<S: Replicated> Ledger<S> {
         self.link == Link::Alone
     }
 
-    /// Whether the state includes all pending changes.
+    /// Whether the state includes all pending changes. Otherwise a caller that derives changes from the state would add them again.
     pub(crate) fn is_current(&self) -> bool {
         let mut pending = self.pending.iter();
         pending.all(|(change, _)| S::anticipates(change, self.link))

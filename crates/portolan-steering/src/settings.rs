@@ -38,13 +38,13 @@ pub(crate) struct Settings {
     pub(crate) references: Arc<dyn References>,
     /// Whether the user set a decision store, which other replicas may use.
     pub(crate) is_shared: bool,
-    /// A random id of this process.
+    /// A random id of this process. It keys the reports, so a restart adds a report instead of replacing the previous one.
     pub(crate) replica: u64,
     pub(crate) clock: Clock,
 }
 
 impl Settings {
-    /// Whether decisions depend on the answers of nodes.
+    /// Whether decisions depend on the answers of nodes. Otherwise streams record neither their subscriptions nor their claims.
     pub(crate) fn counts_nodes(&self) -> bool {
         self.quarantines || self.plan.is_some()
     }

@@ -232,6 +232,7 @@ impl Steering {
         }
     }
 
+    /// The groups follow the changes before the write, so that an outage of the store delays no rollback on this replica.
     async fn command_fleet(
         &self,
         changes: Vec<FleetChange>,

@@ -391,6 +391,7 @@ impl Steering {
         has_effect.then_some(()).ok_or(SteeringError::RolloutEnded)
     }
 
+    /// Applies the changes on this replica, and then stores them. `changes` runs under the group's lock; after its error, none is applied.
     async fn command(
         &self,
         name: &str,

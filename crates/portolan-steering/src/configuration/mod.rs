@@ -141,7 +141,7 @@ impl Config {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Target {
     pub(crate) id: ConfigId,
-    /// The replica's model before.
+    /// The replica's model before. The history of a record uses it to distinguish a revert from the late model of a lagging replica.
     pub(crate) previous: Option<ConfigId>,
     pub(crate) in_steps: bool,
     /// Whether a first model is recorded, so that a process without a disk can start a rollout from it.
@@ -174,7 +174,7 @@ pub(crate) fn describe(type_url: &str, name: &str) -> String {
     format!("{message} {name:?}")
 }
 
-/// A hash that is equal in all processes.
+/// A hash that is equal in all processes. Stores contain such hashes, for example as ids, so the computation must never change.
 pub(crate) fn digest(fields: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u64 {
     let mut hash = Sha256::new();
     for field in fields {

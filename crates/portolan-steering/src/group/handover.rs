@@ -19,7 +19,7 @@ use crate::configuration::digest;
 
 /// The time for a restart, and for Envoy's longest pause before a reconnect. Later, the node may have used another server.
 const MAX_AGE: Duration = Duration::from_mins(1);
-/// For each group. Further nodes get the re-send.
+/// For each group. Further nodes get the re-send, which is always safe. A wrong entry would make the server trust false versions.
 const MAX_NODES: usize = 65_536;
 
 /// The recent ends of the streams of a group.

@@ -31,12 +31,11 @@ pub(crate) struct Postponement {
 }
 
 impl Postponement {
-    /// Notes an edit of the group with this name.
     pub(crate) fn postpone_edit(&mut self, group: &str, now: Duration) {
         self.write_by(due_time_of_edit(group, now));
     }
 
-    /// Notes an answer that has changed the archive.
+    /// Notes an answer that has changed the archive. The caller must wake the task that saves if `due` has changed.
     pub(crate) fn postpone_answer(&mut self, now: Duration) {
         self.write_by(now + ANSWER_WAIT);
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::state::GroupState;
 use crate::configuration::ConfigId;
 
-/// A group keeps its history for this time after its last node.
+/// A group keeps its history for this time after its last node. The registry deletes an idle record after the same time (`IDLE_EXPIRY`).
 const RETENTION: Duration = Duration::from_hours(24);
 /// The time of the last use on the disk may be this much too early. Otherwise each reconnect would cost a write.
 const STORED_PRECISION: Duration = Duration::from_hours(1);
@@ -86,7 +86,7 @@ impl Retention {
             && self.was_used_recently(state)
     }
 
-    /// Parks the group if it has anything worth keeping, and returns whether it has.
+    /// Parks the group if it has anything worth keeping, and returns whether it has. Otherwise the caller clears the group.
     pub(crate) fn try_park(&mut self, state: &GroupState, reason: ParkedBecause) -> bool {
         if !has_only_copy(state) && !has_only_base(state) && !self.keeps_history(state) {
             return false;
@@ -119,7 +119,7 @@ impl Retention {
             .is_some_and(|parked| parked.reason != ParkedBecause::Unused)
     }
 
-    /// Whether the model is known not to have the group.
+    /// Whether the model is known not to have the group. The group's record then loses its secrets too.
     pub(crate) fn is_deleted(&self) -> bool {
         self.parked
             .is_some_and(|parked| parked.reason == ParkedBecause::Ended)

@@ -22,15 +22,16 @@ use crate::rollout::{
     Common, Judge, Outcome, Presence, RankedNode, Report, Rollout, RolloutChange, Subscriber, Tally,
 };
 
-/// The ended streams that can wait for a judge, which takes them every few seconds.
+/// The ended streams that can wait for a judge, which takes them every few seconds. The judge does not learn of further ones.
 const MAX_ENDED: usize = 16_384;
 
 /// The share of this replica in the rollout of a group. The replicas agree on the rest through [`Rollout`].
 #[derive(Debug, Default)]
 pub(crate) struct GroupRollout {
     judge: Option<Judge>,
-    /// The streams that ended since the last tally.
+    /// The streams that ended since the last tally. The judge needs them to keep the slots of the nodes that have left.
     ended: Vec<EndedStream>,
+    /// `None` if this replica lacks the base or the target. Its streams then add no bits to the coverage, so they require no test.
     change: Option<Change>,
 }
 

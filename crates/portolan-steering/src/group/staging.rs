@@ -20,7 +20,7 @@ pub(crate) struct Staging {
     last: u64,
     /// The time of the last progress, while a write is outstanding.
     waits_since: Option<Duration>,
-    /// Whether nodes have the endpoints of the newest model.
+    /// Whether nodes have the endpoints of the newest model. The next deadline is then that of the configuration.
     has_gone_ahead: bool,
 }
 
@@ -60,7 +60,7 @@ impl Staging {
             .filter(|since| now.saturating_sub(*since) >= self.wait)
     }
 
-    /// Adds a model, which the next write includes.
+    /// Adds a model, which the next write includes. Call `begin` afterwards: without a write, the model has no deadline and never passes.
     pub(crate) fn add(&mut self, model: Config) {
         self.models.truncate(MAX_STAGED - 1);
         self.models.push_back((self.last + 1, model));
@@ -78,7 +78,7 @@ impl Staging {
         self.last
     }
 
-    /// A write has ended. Returns the newest model that it included.
+    /// A write has ended, even with an error. Returns the newest model that it included, which the caller must adopt.
     pub(crate) fn ended(&mut self, number: u64, now: Duration) -> Option<Config> {
         self.waits_since = (number < self.last).then_some(now);
         let count = self.models.partition_point(|(first, _)| *first <= number);

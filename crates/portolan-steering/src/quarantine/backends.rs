@@ -27,7 +27,7 @@ pub(crate) struct Withholding<'a> {
 
 impl Withholding<'_> {
     /// Whether an old version sends requests to a backend that `model` has emptied or deleted, and its new version treats them
-    /// differently.
+    /// differently. With `true`, a search ends, no vote is cast, and a quarantine sends the unit undivided.
     pub(crate) fn reaches_empty_backend(
         &self,
         model: &Snapshot,
@@ -113,7 +113,8 @@ fn version<'a>(snapshot: &'a Snapshot, piece: &Piece) -> Option<&'a Resource> {
     snapshot.set(&piece.type_url)?.get(&piece.name)
 }
 
-/// Whether `model` removes an assignment, or has a new or changed one without endpoints.
+/// Whether `model` removes an assignment, or has a new or changed one without endpoints. Only then does an endpoint edit recheck the
+/// quarantine, so this must cover each edit that can make `reaches_empty_backend` true.
 pub(crate) fn empties_backend(
     previous: &Snapshot,
     model: &Snapshot,

@@ -18,7 +18,7 @@ pub(super) struct Search {
     untried: Vec<Vec<StoredPiece>>,
     /// Virtual hosts that changed beside the searched ones. If they joined the probes, the invalid one might never be alone.
     late: Vec<StoredPiece>,
-    /// With the errors of their NACKs.
+    /// With the errors of their NACKs. The node only votes against them if the search ends in `Found`.
     pub(super) invalid: Vec<(StoredPiece, String)>,
 }
 

@@ -27,7 +27,7 @@ use super::stored_piece::StoredPiece;
 use super::units::withhold;
 use crate::configuration::{STEERED, set_of};
 
-/// After this time, a client that does not answer its probes loses its place.
+/// After this time, a client that does not answer its probes loses its place. A NACKed rollout is not repeated while a search runs.
 const MAX_SEARCH: Duration = Duration::from_mins(3);
 
 #[derive(Debug)]

@@ -67,7 +67,8 @@ impl StoredPiece {
     }
 
     /// A hash of the piece's content, or `None` if the snapshot does not have the piece. It includes the names of other pieces with
-    /// the same domain or address, because a change of those can make this piece valid.
+    /// the same domain or address, because a change of those can make this piece valid. Findings store the hash, so a change of its
+    /// computation ends the existing quarantines.
     pub(crate) fn version(&self, snapshot: &Snapshot) -> Option<u64> {
         let piece = self.piece();
         let references = NoReferences::default();
@@ -104,7 +105,7 @@ impl StoredPiece {
         snapshot.lookup(&self.url(), &self.name).present()
     }
 
-    /// Whether an error message has the name of the piece as a word.
+    /// Whether an error message has the name of the piece as a word. It only guides a search, and never causes a vote without a probe.
     pub(crate) fn is_named_in(&self, error: &str) -> bool {
         let name = match &self.host {
             Some(host) => host,

@@ -9,6 +9,7 @@ use super::stored_piece::StoredPiece;
 use crate::configuration::ConfigId;
 use crate::status::event::EventKind;
 
+/// At this limit, a new suspect evicts the oldest one without a quorum, or else is ignored. It also limits the retired findings.
 pub(crate) const MAX_SUSPECTS: usize = 64;
 /// The voters of a suspect in addition to the quorum, and the client versions that ACKed it.
 const MAX_NAMES: usize = 16;
@@ -19,7 +20,7 @@ pub(super) const MAX_PER_NODE: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Quarantine(pub(crate) Vec<Suspect>);
 
-/// A version of a piece that nodes NACK.
+/// A version of a piece that nodes NACK. Votes only add up if all fields are equal, so a new field splits the votes of two releases.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Finding {
     #[serde(rename = "part")]
@@ -41,11 +42,11 @@ pub(crate) struct Suspect {
     pub(crate) tied_to: Option<String>,
     /// The client version of each voter.
     pub(crate) voters: BTreeMap<String, String>,
-    /// The number of nodes that ACKed the piece, by client version.
+    /// The number of nodes that ACKed the piece, by client version: the highest count of one replica, which never decreases.
     pub(crate) acked: BTreeMap<String, usize>,
     /// The configuration with the replacement. Set when the voters are a quorum.
     pub(crate) fallback: Option<ConfigId>,
-    /// The time of the quorum.
+    /// The time of the quorum. Only a quorum after the start of a NACKed rollout repeats that rollout.
     #[serde(default)]
     pub(crate) since: Option<SystemTime>,
     /// The fallback of the first voter. Only the replica of this voter has the configuration.

@@ -23,9 +23,9 @@ pub(super) struct StepState {
     pub(super) number: usize,
     /// The start of the timeout. It moves while the step pauses.
     pub(super) began: Duration,
-    /// Set when the canaries have ACKed.
+    /// Set when the canaries have ACKed, and reset while a resource is untested. No health check starts without it.
     pub(super) soak_end: Option<Duration>,
-    /// The last health check.
+    /// The last health check. Resetting it discards the result of a running call, and makes the next call due.
     pub(super) check: Option<CheckCall>,
     pub(super) slots: Slots,
     pub(super) awaited: Awaited,
@@ -33,7 +33,7 @@ pub(super) struct StepState {
     original_from: Option<Duration>,
     /// The last node count of each other replica. An earlier release removes them from the record whenever it writes.
     counts_by_replica: BTreeMap<u64, NodeCounts>,
-    /// The sum of the rolls of the live replicas, and whether each of them has one.
+    /// The sum of the rolls of the live replicas, and whether each of them has one. A *roll* is the `NodeCounts` of one replica.
     pub(super) node_counts: NodeCounts,
     pub(super) is_roll_complete: bool,
     /// The turnover of `node_counts`, with the slots of stopped replicas.
@@ -147,7 +147,7 @@ impl StepState {
         }
     }
 
-    /// Completes the node count of this replica, and starts the sum with it.
+    /// Completes the node count of this replica, and starts the sum with it. Each run calls it before `add_node_counts`.
     pub(super) fn count_nodes(
         &mut self,
         own: &mut NodeCounts,

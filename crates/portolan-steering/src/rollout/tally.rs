@@ -14,7 +14,7 @@ use super::state::{NodeCounts, Report};
 use super::turnover::{ConnectedNodes, Presence};
 use crate::configuration::ConfigId;
 
-/// A voter has the greatest outcome of its streams.
+/// A voter has the greatest outcome of its streams. Other modules rely on this order too, to find out whether all streams NACK.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Outcome {
     Acked,
@@ -40,7 +40,7 @@ pub(crate) struct Tally {
     /// The nodes that ACKed, and their groups with their configurations.
     pub(crate) acked: BTreeSet<String>,
     groups: BTreeMap<String, ConfigId>,
-    /// The configurations of all canaries, and those that canaries NACKed.
+    /// The configurations of all canaries, and those that canaries NACKed. A failed cohort blames the latter, or else the former.
     pub(crate) tested: BTreeSet<ConfigId>,
     pub(crate) nacked: BTreeSet<ConfigId>,
     /// The groups of the canaries that NACKed.
@@ -82,11 +82,11 @@ pub(crate) struct Observed {
     pub(super) unanswered: Unanswered,
     /// The next node for each combination of changed resources to which nodes subscribe.
     pub(super) candidates: BTreeMap<u64, Candidate>,
-    /// Whether the decision store is unreachable.
+    /// Whether the decision store is unreachable. The timeout then pauses, and the NACKs of labelled canaries need a quorum.
     pub(crate) is_isolated: bool,
-    /// Whether the step selects nodes by their attributes in groups that do not share the rollout.
+    /// Whether the step selects nodes by their attributes in groups that do not share the rollout. The step may then draft other nodes.
     pub(crate) has_unaffected_canaries: bool,
-    /// Whether further groups, and therefore canaries, can still join the rollout.
+    /// Whether further groups, and therefore canaries, can still join the rollout. The NACKs of labelled canaries then need a quorum.
     pub(crate) is_open: bool,
     pub(super) connected_nodes: ConnectedNodes,
 }
@@ -275,7 +275,7 @@ impl Tally {
 /// The changed resources that a shared rollout must test. Groups have different lists of them, so the name chooses the bit.
 #[derive(Debug, Default)]
 pub(crate) struct Common {
-    /// Changes with the groups.
+    /// Changes with the groups. A stream keeps its bits until then, so `names` must not change without it.
     pub(crate) key: u64,
     pub(crate) names: HashSet<u64>,
 }

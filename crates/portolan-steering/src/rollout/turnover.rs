@@ -32,12 +32,12 @@ const MAX_NAMED: usize = 5;
 /// From this size on, a step can lose more canaries than the other nodes by chance.
 const LARGE: usize = 10;
 
-/// The turnover on one replica, or on all.
+/// The turnover on one replica, or on all. It is stored in reports, so a new field needs a serde default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Turnover {
     canaries: Count,
     others: Count,
-    /// Some canaries that have left, or have not soaked since.
+    /// Some canaries that have left, or have not soaked since. Messages name them, and the judge drafts a successor for a drafted one.
     lost: BTreeSet<String>,
 }
 
@@ -275,12 +275,12 @@ impl Turnover {
         if missing > tolerated { missing } else { 0 }
     }
 
-    /// Whether the other nodes have left too, if there were any.
+    /// Whether the other nodes have left too, if there were any. The judge then pauses the timeout of a step without nodes.
     pub(super) fn is_general(&self) -> bool {
         self.canaries.slots == 0 || (self.others.slots > 0 && self.others.present == 0)
     }
 
-    /// Whether no canary would be missing if the present ones had soaked.
+    /// Whether no canary would be missing if the present ones had soaked. The step then gets its second soak time.
     pub(super) fn has_successors(&self, has_others: bool) -> bool {
         let mut soaked = self.clone();
         soaked.canaries.steady = soaked.canaries.present;

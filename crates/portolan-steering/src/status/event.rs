@@ -54,7 +54,7 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// Whether the event only starts or continues a rollout. Without it, a restart repeats a step.
+    /// Whether the event only starts or continues a rollout. Its write needs no fsync, because its loss only makes a restart repeat a step.
     pub(crate) fn is_progress(self) -> bool {
         matches!(
             self,

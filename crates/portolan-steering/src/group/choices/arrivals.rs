@@ -21,22 +21,22 @@ use crate::group::stream::{Kept, Stream};
 use crate::rollout::plan::RolloutPlan;
 use crate::rollout::{Rollout, RolloutChange};
 
-/// The reached nodes that a group remembers. Above this number, each node counts as reached.
+/// The reached nodes that a group remembers. Above this number, each node counts as reached, so a failure rolls more nodes back.
 const MAX_REACHED: usize = 65_536;
 
 /// The rollouts since all nodes last had to get the same configuration. Only this process knows them.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
-    /// Whether a stream may have a [`Kept`] configuration.
+    /// Whether a stream may have a `Kept` configuration. Set it with any other field, or `forget_if_over` skips the reset.
     is_in_use: bool,
     /// Whether an arrival may start the catch-up, or correct it.
     needs_pass: bool,
     catch_up: CatchUp,
     /// The target of the rollout that this process has read from its disk.
     restored_target: Option<ConfigId>,
-    /// The configurations that the rollouts have sent.
+    /// The configurations that the rollouts have sent. A reached node that reconnects with one of them resumes its entry in `reached`.
     targets: BTreeSet<ConfigId>,
-    /// The nodes that got them, each with the configuration that it had kept before.
+    /// The nodes that got them, each with the configuration that it had kept before. A failure takes the denied one from these nodes.
     reached: BTreeMap<String, Option<Kept>>,
     /// The targets that were overtaken after they had passed their steps. Only reports read them.
     passed: BTreeSet<ConfigId>,
@@ -63,7 +63,8 @@ impl Arrivals {
         }
     }
 
-    /// Reads the new claims of a stream, and returns the configuration that the stream gets.
+    /// Reads the new claims of a stream, and returns the configuration that the stream gets. Each load and each pass calls it for the
+    /// stream, so a repeated call must give the same result.
     pub(crate) fn config_for(&mut self, state: &mut GroupState, id: u64) -> Option<Kept> {
         let served = Kept::Config(state.served()?);
         let situation = Situation::of(state);
@@ -281,7 +282,7 @@ impl Arrivals {
         self.passed.retain(|target| self.targets.contains(target));
     }
 
-    /// Whether a kept configuration was rolled back, or is newer than the served one and has not passed its steps.
+    /// Whether a kept configuration was rolled back, or is newer than the served one and has not passed its steps. Only reports use it.
     pub(crate) fn is_unproven(&self, state: &GroupState, kept: ConfigId) -> bool {
         let history = &state.archive.history;
         let position = |id: ConfigId| history.iter().position(|config| config.id == id);

@@ -44,7 +44,8 @@ pub(crate) fn variant_for_stream(
     Some(variant)
 }
 
-/// Whether a client may have some version of a piece that the snapshot `without` lacks. `pieces` has one type, and is not empty.
+/// Whether a client may have some version of a piece that the snapshot `without` lacks. `pieces` has one type, and is not empty. In doubt
+/// the result must be `true`, which only costs a NACK. A wrong `false` deletes a resource in use.
 fn may_use(stream: &Stream, pieces: &[Piece], without: &Snapshot, archive: &Archive) -> bool {
     let url = &pieces[0].type_url;
     // An ACK on this stream is newer than the claim.

@@ -35,10 +35,11 @@ use crate::configuration::ConfigId;
 const RECENT_ROLLBACK: Duration = Duration::from_mins(1);
 
 pub(crate) enum SnapshotChoice {
+    /// Only the answers to this choice count for rollouts and searches.
     Whole(Variant),
     /// The client may have newer resources of the types that it has not requested yet, so it only gets the requested ones.
     Provisional(Snapshot),
-    /// The client keeps its resources of some types.
+    /// The client keeps its resources of some types. As a canary, it counts as one that has not answered.
     Partial(Snapshot),
 }
 

@@ -13,6 +13,8 @@ use crate::configuration::{ConfigId, set_of};
 use crate::group::state::GroupState;
 use crate::group::stream::claims::Claim;
 
+/// `Arrivals` lets the node keep a `Config`. For the other results, a node that no rollout has reached usually gets no configuration at
+/// all, unless the model is untried. A wrong `Config` is the worse error, because the node gets the rest of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Recognized {
     Config(ConfigId),
@@ -28,7 +30,7 @@ struct CandidateConfig {
     snapshot: Snapshot,
     /// Whether each claim so far fits.
     fits: bool,
-    /// The number of types of which the client has exactly the set. A delta client can also have a subset of a larger one.
+    /// The number of types of which the client has exactly the set, and not only a subset (delta). The highest number wins.
     equal_types: usize,
 }
 

@@ -11,9 +11,9 @@ use crate::configuration::ConfigId;
 
 #[derive(Debug, Default)]
 pub(crate) struct Waking {
-    /// `None` if no decision depends on them.
+    /// `None` if no decision depends on them: the group has no plan, quarantine or hold, and acts as a plain cache.
     configs: Option<Configs>,
-    /// Counts the changes of `configs`.
+    /// Counts the changes of `configs`. A stream that loaded in an earlier epoch is woken by the group's pass if its choice differs.
     epoch: u64,
     /// The last snapshot for the cache.
     cached: Option<ValueId>,

@@ -25,19 +25,20 @@ use crate::settings::Sharing;
 /// The past of a group in the fleet, which only this process knows.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
-    /// The last configuration that was in a running or failed cohort.
+    /// The last configuration that was in a running or failed cohort. It entitles the group to the verdict if that cohort passes.
     joined: Option<InCohort>,
-    /// The model that the canaries of a failed cohort had. The next model may be the correction.
+    /// The model that the canaries of a failed cohort had. The next model may be the correction. `summarize` reports it once, and the
+    /// coordinator then releases the cohort.
     tested: Option<InCohort>,
     /// Set while the group waits for the answers of its own canaries although its cohort has failed.
     wait: Option<WaitForCanaries>,
-    /// Whether the model was in the history when it arrived.
+    /// Whether the model was in the history when it arrived. Such a model cannot take the verdict of a passed cohort that it never joined.
     is_repeated_model: bool,
     /// The last attempt to find the configuration for a rollback of the fleet. Only another model can change the result.
     last_attempt: Option<Attempt>,
-    /// The news that the last pass of the fleet was started for.
+    /// The news that the last pass of the fleet was started for. A fact that `News` lacks waits for a pass with another cause.
     announced: News,
-    /// The same for the configuration that needs the verdict of a cohort.
+    /// The same for the configuration that needs the verdict of a cohort. Its change only asks for a routine pass, which can be 1 s later.
     announced_config: Option<ConfigId>,
 }
 
@@ -83,7 +84,7 @@ impl Follower {
         self.follow_cohort_of_rollout(state, membership, view);
     }
 
-    /// Another configuration is about to become the model.
+    /// Another configuration is about to become the model. Must run before the archive adds it to the history.
     pub(crate) fn config_arrives(&mut self, state: &GroupState, id: ConfigId) {
         self.is_repeated_model = state.archive.history.iter().any(|config| config.id == id);
     }
@@ -509,7 +510,7 @@ fn take_steps(state: &mut GroupState, shared: &Rollout) {
     }
 }
 
-/// Whether two views differ in anything that the group reads.
+/// Whether two views differ in anything that the group reads. Add each newly read field here, or its change causes no pass of the group.
 pub(crate) fn is_concerned(state: &GroupState, before: &View, after: &View) -> bool {
     // A group without a timeline has yet to compare its first model with the withheld changes.
     state.archive.timeline.is_empty()

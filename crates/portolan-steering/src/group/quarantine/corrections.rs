@@ -45,7 +45,8 @@ pub(crate) fn retired_too_early(state: &GroupState, stored: Option<&Decisions>) 
     needed
 }
 
-/// Whether the quarantine of a suspect applies to the model or to the served configuration.
+/// Whether the quarantine of a suspect applies to the model or to the served configuration. The conditions must agree with `build` in
+/// `state/variants.rs`. A wrong `false` ends the quarantine, and the nodes NACK again.
 pub(crate) fn is_in_use(state: &GroupState, suspect: &Suspect) -> bool {
     let (Some(model), Some(served)) = (state.archive.model(), state.served()) else {
         return false;

@@ -25,9 +25,9 @@ use crate::quarantine::{Finding, Suspect};
 /// The knowledge of this process about the quarantine. The suspects are in the decisions, and each search is in its stream.
 #[derive(Debug, Default)]
 pub(crate) struct GroupQuarantine {
-    /// Set while a stream searches.
+    /// Set while a stream searches. It is the `Probing` hold, and keeps the driver's passes running, so that a search can time out.
     search_notice: Notice,
-    /// The suspects that only other replicas still need.
+    /// The suspects that only other replicas still need, as of the last read. They cause no hold, and `retire_corrected` retires them.
     corrected_here: Vec<Finding>,
 }
 

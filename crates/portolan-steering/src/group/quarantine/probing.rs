@@ -20,7 +20,7 @@ pub(crate) struct Probing {
     fallback: Fallback,
     /// The variant that the stream gets after the search.
     assigned: Variant,
-    /// The current probe.
+    /// The current probe. Reset it after each change of `probe`, or the stream keeps the previous snapshot.
     variant: Option<Variant>,
 }
 

@@ -31,7 +31,7 @@ use crate::group::stream::answer::Answer;
 use crate::quarantine::{Probe, SearchState, StoredPiece};
 use crate::settings::Settings;
 
-/// How long a vote waits for the other nodes. Their ACKs limit the quarantine to some client versions.
+/// How long a vote waits for the other nodes, from the start of its search. Their ACKs limit the quarantine to some client versions.
 const OTHER_ANSWERS: Duration = Duration::from_secs(2);
 
 enum Progress {
@@ -225,7 +225,7 @@ fn fallback(
     })
 }
 
-/// Returns whether the stream is still searching.
+/// Returns whether the stream is still searching. After `false`, `advance_all` drops a remaining search, and no further vote follows.
 fn continue_search(
     state: &mut GroupState,
     arrivals: &mut Arrivals,

@@ -77,7 +77,7 @@ pub(crate) fn advance(state: &mut GroupState) {
     }
 }
 
-/// Whether the rollout may be repeated without a further event.
+/// Whether the rollout may be repeated without a further event. The driver keeps running passes meanwhile, so it must outlast `PAUSE`.
 pub(crate) fn may_repeat_soon(state: &GroupState) -> bool {
     nacked_rollout(state).is_some() && rollback_age(state).is_some_and(|age| age < 2 * PAUSE)
 }

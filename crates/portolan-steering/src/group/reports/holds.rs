@@ -298,6 +298,7 @@ impl Holds<'_> {
     }
 }
 
+/// Must start with the piece's text, by which `withheld` finds the hold of a suspect.
 fn describe_quarantine(state: &GroupState, suspect: &Suspect) -> String {
     let piece = &suspect.finding.piece;
     let mut text = format!("{piece} is quarantined");

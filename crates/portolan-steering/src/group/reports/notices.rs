@@ -23,7 +23,7 @@ pub(crate) struct Notices {
     /// Another group key has the same name.
     pub(crate) name_clash: Notice,
     pub(crate) too_small: TooSmall,
-    /// The last model that was compared with the record after its proposal.
+    /// The last model that was compared with the record after its proposal, so that each late model causes only one warning.
     pub(crate) compared_model: Option<ConfigId>,
 }
 

@@ -27,10 +27,12 @@ pub(crate) struct Streams {
     by_id: BTreeMap<u64, Stream>,
     /// The id of the last request of each polling client, by [`Stream::poll_key`].
     last_polls: HashMap<u64, u64>,
+    /// The kinds of streams that each node has or has lost, for `outcome`.
     kinds: NodeStreams,
 }
 
 impl Streams {
+    /// `false` while a poll is remembered, so a polling client keeps the group in use.
     pub(crate) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
@@ -89,7 +91,7 @@ impl Streams {
         ids
     }
 
-    /// Returns the id of the stream.
+    /// Returns the id of the stream, which a closed stream may have had before.
     pub(in crate::group) fn add(&mut self, stream: Stream) -> u64 {
         let id = match self.by_id.last_key_value() {
             Some((last, _)) => last + 1,

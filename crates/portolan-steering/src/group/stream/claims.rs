@@ -85,7 +85,8 @@ impl Claims {
         self.by_type.iter()
     }
 
-    /// Whether the client may have one of these pieces of a type. `sets` are those of the type that the client may have got.
+    /// Whether the client may have one of these pieces of a type. `sets` are those of the type that the client may have got. An unknown
+    /// version gives `true`, because `false` lets the quarantine delete the pieces on this client.
     pub(crate) fn may_include(
         &self,
         url: &TypeUrl,

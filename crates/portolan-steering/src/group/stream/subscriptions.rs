@@ -39,6 +39,7 @@ impl Subscriptions {
         self.0.contains_key(url)
     }
 
+    /// Whether the client receives the resource, so that its ACK counts for it. This must agree with the engine's matching of names.
     pub(crate) fn includes(&self, resource: &Resource) -> bool {
         let Some(Subscription { wildcard, names }) = self.0.get(resource.type_url()) else {
             return false;
@@ -68,7 +69,7 @@ impl Subscriptions {
         names.map(|name| name.len()).sum()
     }
 
-    /// A hash of the types, the names and the node.
+    /// A hash of the types, the names and the node, by which the successive requests of a polling client are matched.
     pub(crate) fn digest(&self, node: &str) -> u64 {
         let types_and_names = self.0.iter().flat_map(|(url, subscription)| {
             let names = subscription.names.iter().map(Name::as_str);

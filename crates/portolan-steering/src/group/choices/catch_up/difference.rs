@@ -14,7 +14,7 @@ use crate::group::stream::Stream;
 pub(super) struct Difference(Vec<Resource>);
 
 impl Difference {
-    /// Empty if this replica lacks one of the configurations.
+    /// Empty if this replica lacks one of the configurations. It then concerns no stream, so no claim corrects a guess.
     pub(super) fn between(state: &GroupState, one: ConfigId, other: ConfigId) -> Self {
         let archive = &state.archive;
         let (Some(one), Some(other)) = (archive.filled(one), archive.filled(other)) else {

@@ -64,7 +64,7 @@ impl CatchUp {
         })
     }
 
-    /// Whether [`examine_arrivals`](Self::examine_arrivals) has work because of this stream.
+    /// Whether `examine_arrivals` has work because of this stream. It reads a stream once, and again if its claims or subscriptions change.
     pub(super) fn must_examine(&self, stream: &Stream) -> bool {
         self.has_questions() && stream.is_ready_for_examination()
     }
