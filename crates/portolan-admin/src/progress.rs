@@ -1,7 +1,8 @@
 //! `GET /api/v1/progress`: how far the newest configurations have come, on all replicas.
 //!
 //! Unlike the list of the fleet, the answer is never from before the request, and changes of endpoints do not keep a node waiting.
-//! Neither does a delayed removal: it lasts for the drain time, and requests already follow the new configuration.
+//! Neither does a delayed removal: it lasts for the drain time, and requests already follow the new configuration. The CLI polls this route
+//! until `waiting`, `rolling_out` and `replicas` are empty, so a node that counts as `acked` or `nacked` too early ends that wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use crate::reply::{Problem, json};
 
 /// How long a replica can take to list its nodes. The list of the fleet waits for the slowest replica.
 const LIST_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a replica can take for other requests, which wait for its streams.
+/// How long a replica can take for other requests, which wait for its streams. Keep it below the CLI's `READ_TIMEOUT`.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of a response.
 const MAX_BYTES: usize = 256 * 1024 * 1024;

@@ -46,7 +46,7 @@ pub(crate) struct ErrorText(pub(crate) String);
 pub(crate) struct Problem {
     status: StatusCode,
     text: String,
-    /// Tells programs apart the errors of one status.
+    /// Distinguishes the errors of one status for programs. The CLI chooses its exit code by it, so existing codes must not change.
     code: Option<&'static str>,
 }
 

@@ -20,7 +20,7 @@ const NAMES: [(TypeUrl, &str); 11] = [
     (VIRTUAL_HOST, "virtual_host"),
 ];
 
-/// The name of a type in JSON. Types without a short name have the full name of their message.
+/// The name of a type in JSON. Types without a short name have the full name of their message. Replicas match NACKs by this name.
 pub(crate) fn type_name(type_url: &TypeUrl) -> Cow<'static, str> {
     let known = NAMES.into_iter().find(|(url, _)| url == type_url);
     match known {

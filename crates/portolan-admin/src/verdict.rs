@@ -2,7 +2,8 @@
 //!
 //! Each type of each stream gets a verdict, and the node gets the most urgent one. Say a node has NACKed its listeners at 10:00, and
 //! a route of it waits for a new cluster. The verdict is `nacking` since 10:00, and its reason names the NACK and then the delay.
-//! Only a stream that has ACKed all responses is checked for the responses that it has not got.
+//! Only a stream that has ACKed all responses is checked for the responses that it has not got. The fleet list caches a verdict until the
+//! node's status changes, so a reason must not depend on the current time.
 
 use std::time::SystemTime;
 

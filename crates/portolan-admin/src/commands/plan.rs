@@ -1,4 +1,5 @@
-//! The effect of a command, before and after it is carried out. A dry run and the command itself make the same plan.
+//! The effect of a command, before and after it is carried out. A dry run and the command itself make the same plan. Only its action may
+//! change anything.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 

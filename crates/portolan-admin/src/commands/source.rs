@@ -10,7 +10,8 @@ use super::request::Arguments;
 use crate::diagnoses::DiagnosisKind;
 use crate::reply::Problem;
 
-/// How long a command waits for the model sources, and then for their translation.
+/// How long a command waits for the model sources, and then for their translation. Their sum must stay well below the CLI's
+/// `COMMAND_TIMEOUT`.
 const MAX_READ: Duration = Duration::from_secs(15);
 const MAX_TRANSLATION: Duration = Duration::from_secs(30);
 

@@ -274,7 +274,7 @@ fn of_canaries(status: &GroupStatus, target: &Entry) -> String {
     )
 }
 
-/// `None` if the command would not change the group.
+/// `None` if the command would not change the group. The plan then leaves the group out, and `give_all` checks again before it acts.
 fn effect(command: Command, status: &GroupStatus, resumed: &Resumed) -> Option<String> {
     let of = |cause: HoldCause| status.holds.iter().filter(move |hold| hold.cause == cause);
     match command {

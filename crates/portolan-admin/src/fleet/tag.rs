@@ -1,7 +1,8 @@
 //! The `ETag` of the fleet.
 //!
-//! It also covers the groups and their steering, which can change without a change of any node. So one waiting request shows a client
-//! when to read any route again.
+//! It also covers the groups and their steering, which can change without a change of any node. One waiting request therefore shows a
+//! client when to read any route again. State that the tag misses stays stale on an open page, and a value that changes with each reading
+//! ends each wait.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

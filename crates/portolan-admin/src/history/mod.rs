@@ -132,7 +132,7 @@ impl Histories {
 pub(crate) struct History {
     name: String,
     steered: bool,
-    /// Each configuration once.
+    /// Each configuration once. The first one is the model of this replica.
     entries: Vec<Entry>,
     /// Oldest first.
     changes: Vec<ModelChange>,
@@ -325,7 +325,7 @@ impl Entry {
         entries
     }
 
-    /// See [`ConfigAckStatus::stand_in`].
+    /// See [`ConfigAckStatus::stand_in`]. It is the id of this configuration without its quarantined parts, if the nodes had it so.
     fn stand_in(&self) -> Option<ConfigId> {
         self.ack_status?.stand_in
     }

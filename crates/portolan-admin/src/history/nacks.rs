@@ -26,7 +26,8 @@ const MAX_RESOURCES: usize = 100;
 /// How long a busy stream can take to report its resources.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The nodes of one replica that NACK a type of one configuration with the same message.
+/// The nodes of one replica that NACK a type of one configuration with the same message. Replicas exchange this JSON, so a new field needs
+/// a default.
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct SeenNack {
     #[serde(rename = "type")]

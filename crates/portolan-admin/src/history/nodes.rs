@@ -16,7 +16,7 @@ use crate::groups::group_of;
 use crate::replica::{Replica, Scope};
 use crate::reply::Json;
 
-/// Operators read the history during outages, so it waits only briefly for another replica.
+/// Operators read the history during outages, so it waits only briefly for another replica. After that, its nodes and NACKs are left out.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Counts = BTreeMap<ConfigId, ConfigurationNodes>;

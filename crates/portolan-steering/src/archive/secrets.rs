@@ -30,7 +30,8 @@ impl Secrets {
     }
 }
 
-/// Whether a resource has a secret that the fleet page hides.
+/// Whether a resource has a secret that the fleet page hides. A wrong `false` stores the secret. A wrong `true` can omit the resource from
+/// the store.
 pub(crate) fn has_inline_secret(resource: &Resource) -> bool {
     let type_url = resource.type_url().as_str();
     let search = |body: &[u8]| Printer::new().has_secret(type_url, body);

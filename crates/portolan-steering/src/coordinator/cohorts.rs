@@ -25,7 +25,7 @@ pub(super) struct Cohorts {
 pub(super) struct Judged {
     /// One for each cohort that groups of this replica wait for.
     pub(super) reports: Vec<CohortReport>,
-    /// The cohorts that this or another replica judges.
+    /// The cohorts that this or another replica judges. They become `View::judged`.
     pub(super) cohorts: BTreeSet<ConfigId>,
 }
 

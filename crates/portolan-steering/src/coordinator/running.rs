@@ -44,9 +44,9 @@ pub(super) struct Running {
 pub(super) struct Waiting<'a> {
     pub(super) cohort: &'a Cohort,
     pub(super) groups: &'a [&'a Visited],
-    /// Whether a configuration that arrived now would join.
+    /// Whether a configuration that arrived now would join. The judge then expects further canaries before it fails a labelled step.
     pub(super) is_open: bool,
-    /// Whether configurations have arrived that will join.
+    /// Whether configurations have arrived that will join. Until they have, the cohort can fail, but not advance.
     pub(super) is_about_to_grow: bool,
     /// The first step that selects a node by its attributes, in any group of this replica.
     pub(super) first_labelled_step: Option<usize>,
@@ -320,7 +320,8 @@ fn nacking_groups(reports: &[CohortReport]) -> Vec<String> {
     groups.into_iter().take(MAX_TESTED).cloned().collect()
 }
 
-/// The configurations that canaries NACKed, or else all that they tested.
+/// The configurations that canaries NACKed, or else all that they tested. A new model in a group with one of them retries the failed
+/// cohort.
 fn blamed(reports: &[CohortReport]) -> Vec<ConfigId> {
     let mut nacked = BTreeSet::new();
     let mut tested = BTreeSet::new();

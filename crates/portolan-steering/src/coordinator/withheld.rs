@@ -14,7 +14,8 @@ use crate::configuration::ConfigId;
 use crate::driver::Driver;
 use crate::fleet::{FleetState, WithheldChanges};
 
-/// The groups and the resources that are compared. A change of many groups is in most of them.
+/// The groups and the resources that are compared. A change of many groups is in most of them. A new group can get a change that this
+/// sample misses.
 const MAX_GROUPS: usize = 32;
 const MAX_RESOURCES: usize = 256;
 

@@ -7,7 +7,9 @@ use crate::fleet::order::Order;
 use crate::quarantine::{Finding, QuarantineChange, Suspect};
 use crate::rollout::RolloutChange;
 
-/// A replica applies a change to the newest decisions in the store, which may differ from those that it has seen.
+/// A replica applies a change to the newest decisions in the store, which may differ from those that it has seen. The disk stores pending
+/// changes as JSON, so names must stay. A new variant is dropped at a restart unless `GroupLedger::restarted` lists it, and
+/// `GroupLedger::configs` must name the configurations that it needs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum DecisionChange {
     /// The model of a replica changed.
@@ -64,7 +66,8 @@ pub(crate) enum DecisionChange {
 }
 
 impl DecisionChange {
-    /// The time at which an operator has asked for this change. `None` if it is no command.
+    /// The time at which an operator has asked for this change. `None` if it is no command. Only commands can become outdated, see
+    /// `outdated.rs`.
     pub(crate) fn time_of_command(&self, proposed: SystemTime) -> Option<SystemTime> {
         match self {
             Self::FleetRollback { order, .. } => Some(order.since()),

@@ -67,7 +67,7 @@ const MAX_EVENTS: usize = 16;
 pub(crate) struct Decisions {
     /// The newest configuration that a replica got from its model source. `None` until a decision depends on it.
     pub(crate) model: Option<ConfigId>,
-    /// The configuration of the nodes that do not get the model.
+    /// The configuration of the nodes that do not get the model. With `ConfigId::UNKNOWN`, running nodes keep theirs, and new nodes wait.
     base: Option<ConfigId>,
     pub(crate) phase: Phase,
     /// Configurations that were rolled back, oldest first.
@@ -96,7 +96,8 @@ pub(crate) struct Decisions {
     has_failed_rollout: bool,
     #[serde(default, skip_serializing_if = "History::is_empty")]
     pub(crate) history: History,
-    /// The time of the last command that had an effect, on the clock of its replica. An earlier release drops it.
+    /// The time of the last command that had an effect, on the clock of its replica. An earlier release drops it. It outdates earlier
+    /// commands that still wait for the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     commanded: Option<SystemTime>,
 }
@@ -201,7 +202,7 @@ impl Decisions {
         decided.is_some() && other.events.iter().all(|event| Some(event.at) < decided)
     }
 
-    /// The configurations that a replica needs in addition to its model.
+    /// The configurations that a replica needs in addition to its model. The archive keeps a copy of each after it has left the history.
     pub(crate) fn configs(&self) -> BTreeSet<ConfigId> {
         let overtaken = self.rollout().into_iter().flat_map(Rollout::overtaken);
         self.quarantine
@@ -218,7 +219,7 @@ impl Decisions {
         configs
     }
 
-    /// Whether all nodes get the model unchanged.
+    /// Whether all nodes get the model unchanged. The record then has no SDS secrets, and can expire after a day.
     pub(crate) fn is_idle(&self) -> bool {
         self.phase == Phase::Follow && self.quarantine.fallbacks().next().is_none()
     }

@@ -6,5 +6,6 @@ mod state;
 pub(crate) mod stores;
 mod sync;
 
+// The coordinator times its passes by these too, so a change affects shared rollouts as well as those of one group.
 pub(crate) use self::passes::{IDLE_TICK, PAUSE, TICK};
 pub(crate) use self::state::Driver;

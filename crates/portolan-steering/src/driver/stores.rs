@@ -11,7 +11,7 @@ use crate::archive::Secrets;
 use crate::status::event::{Event, EventKind};
 use crate::store::{ArchiveStore, OtherProcess, Records};
 
-/// The time after an error of a store.
+/// The time until the retry after an error of either store. Each affected group retries on its own at this rate.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 
 /// The stores and the limits for the log, which all groups share.
@@ -21,7 +21,8 @@ pub(crate) struct Stores {
     pub(crate) disk: Option<Box<dyn ArchiveStore>>,
     other_process: Option<watch::Receiver<OtherProcess>>,
     pub(crate) secrets: Secrets,
-    /// Whether the configuration of a group has changed since its first model in this process.
+    /// Whether the configuration of a group has changed since its first model in this process. It ends the hold for a file that has lost
+    /// data.
     pub(crate) has_new_config: AtomicBool,
     /// An error of a store, or a setting, affects all groups.
     log: Mutex<LogLimit>,

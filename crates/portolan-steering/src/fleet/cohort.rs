@@ -30,7 +30,7 @@ pub(crate) struct Cohort {
     /// Its target is no configuration, but changes whenever configurations join. The step then starts again.
     pub(crate) rollout: Rollout,
     pub(crate) verdict: Option<CohortVerdict>,
-    /// Whether an operator completed the rollout.
+    /// Whether an operator completed the rollout. Its groups then complete too, even if their own nodes have NACKed.
     #[serde(default)]
     pub(crate) is_skipped: bool,
 }
@@ -46,6 +46,7 @@ pub(crate) enum CohortVerdict {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         nacked_in: Option<Vec<String>>,
     },
+    /// The failure no longer holds its groups. Each of them starts its rollout again, in a new cohort.
     Released,
     /// A verdict of a newer release. It counts as a failure, and is written back unchanged.
     #[serde(untagged)]
@@ -127,7 +128,7 @@ impl Cohort {
         self.nodes.contains(&node)
     }
 
-    /// The number of voters that all replicas have listed for a group.
+    /// The number of voters that all replicas have listed for a group. With a quorum, the group can leave the cohort and be judged alone.
     pub(crate) fn voters(&self, group: u64) -> usize {
         let first = group & !VOTER;
         let last = group | VOTER;

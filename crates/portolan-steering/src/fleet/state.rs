@@ -53,6 +53,8 @@ pub(crate) struct FleetState {
     pub(crate) changed: Option<SystemTime>,
 }
 
+/// A new variant needs a decision in two lists of `sync.rs`. By default, a replica obeys a change before it is stored (`anticipates`), and
+/// drops it from the backlog of a long outage (`is_proposed_only_once`).
 #[derive(Clone, Debug)]
 pub(crate) enum FleetChange {
     /// The configurations join the newest cohort that takes them, or else start the cohort `id`.

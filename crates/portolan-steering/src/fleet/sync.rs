@@ -26,12 +26,13 @@ pub(crate) const STATE: &str = "fleet/decisions";
 const REPORTS: &str = "fleet/reports/";
 /// The least time between two exchanges.
 const PAUSE: Duration = Duration::from_millis(50);
-/// A report that has not changed for this time is deleted. Its replica writes it again if it is alive.
+/// A report that has not changed for this time is deleted. Its replica writes it again if it is alive. Judges stop waiting for it much
+/// earlier, after `EXPIRY`.
 const REPORT_EXPIRY: Duration = Duration::from_mins(10);
 /// Each restart of a replica can leave a report. Only the newest ones are read.
 const MAX_REPORTS: usize = 128;
 
-/// The handling of a state that cannot be read.
+/// The handling of a state that cannot be read. Only an operator's release of the fleet discards it, because it could have a rollback.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Unreadable {
     Fails,

@@ -7,7 +7,8 @@ use std::hash::{Hash, Hasher};
 
 use crate::configuration::digest;
 
-/// Equal in all processes and on all platforms, as far as the key's `Hash` implementation is.
+/// Equal in all processes and on all platforms, as far as the key's `Hash` implementation is. Archives and records store it, so the digest
+/// must never change.
 pub(crate) fn fingerprint<K: Hash + 'static>(key: &K) -> u64 {
     // Rust does not promise how it hashes a string.
     if let Some(text) = (key as &dyn std::any::Any).downcast_ref::<String>() {

@@ -27,6 +27,7 @@ pub(super) struct ReadRecord {
 }
 
 impl ReadRecord {
+    /// The CLI starts to serve the shared files to such a group. A wrong `false` only delays that, but a wrong `true` can roll them out.
     pub(super) fn has_had(&self, model: ConfigId) -> bool {
         self.decisions.model == Some(model) || self.decisions.history.has_had(model)
     }

@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use super::decision_store::{StoreError, StoreFuture};
 
+/// A timeout counts as an outage, although a write may still succeed. Keep it below `FIRST_READ` in `driver/sync.rs`.
 const LIMIT: Duration = Duration::from_secs(5);
 /// A step of a rollout or a command needs several operations in a row.
 const SLOW: Duration = Duration::from_secs(1);

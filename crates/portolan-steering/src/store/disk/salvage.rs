@@ -7,7 +7,7 @@ use super::damage::is_damage;
 use super::overlay::{self, Stored};
 use super::statements::Statements;
 
-/// Each one has three columns.
+/// Each one has three columns. A rebuild loses the rows of any other table, except for `overlays`.
 const TABLES: [&str; 4] = ["archives", "logs", "decisions", "contents"];
 /// The damaged places of one table that are passed. Damaged row numbers could otherwise lead in a circle.
 const MAX_GAPS: usize = 10_000;

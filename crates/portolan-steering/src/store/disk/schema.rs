@@ -27,7 +27,7 @@ const CONTENTS: &str = "
 /// The processes that serve each group. Earlier releases ignore the table, so it is a part of format 1.
 const USERS: &str = "CREATE TABLE IF NOT EXISTS users (name TEXT, process INTEGER, seen INTEGER NOT NULL, PRIMARY KEY (name, process)) WITHOUT ROWID";
 
-/// How long a write waits for the lock of another process.
+/// How long a write waits for the lock of another process. Keep it below `LIMIT` in `store/deadline.rs`, which also covers this wait.
 const BUSY: Duration = Duration::from_secs(2);
 /// How long a process waits for another one that creates the same file.
 const CREATION: Duration = Duration::from_secs(30);
