@@ -13,7 +13,7 @@ pub(crate) struct Head {
     publication: Option<Arc<Publication>>,
     last: Generation,
     history: History,
-    /// Number of heads before this one.
+    /// Number of heads before this one. Each new head must raise it, or a writer with an outdated copy would undo the change.
     revision: u64,
 }
 

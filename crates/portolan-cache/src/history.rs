@@ -2,7 +2,8 @@ use std::sync::{Arc, LazyLock};
 
 use portolan_core::{ResourceSet, ResourceTypes, Snapshot, TypeUrl};
 
-/// Earlier sets of each type in a group, newest first. They differ from each other and from the current set.
+/// Earlier sets of each type in a group, newest first, and different from each other. The session looks up the versions of a reconnecting
+/// client in them. A surplus set only costs memory, but without its set the client's transition may be unsafe.
 ///
 /// Types without references, such as endpoints, are not stored: they change most often, and transitions do not depend
 /// on their earlier versions.

@@ -7,7 +7,7 @@ use portolan_core::{Name, SubscriptionChange};
 /// most changes. It is woken by every change, and its names need no memory here.
 pub(crate) const MAX_WATCHED: usize = 1_024;
 
-/// The subscription of a stream.
+/// The subscription of a stream to one type. It may cause surplus wake-ups, but must not miss one, or the client would stay outdated.
 #[derive(Debug, Default)]
 pub(crate) struct Subscription {
     wildcard: bool,
@@ -33,12 +33,11 @@ pub(crate) enum Watch {
     Everything { instead_of: Vec<Name> },
     /// Changes of these names, instead of every change.
     Only { names: Vec<Name> },
-    /// No difference.
+    /// Every change woke the stream before, and still does.
     Same,
 }
 
 impl Subscription {
-    /// Applies a change of the subscription.
     pub(crate) fn apply(&mut self, change: &SubscriptionChange<'_>) -> Watch {
         self.apply_within(change, MAX_WATCHED)
     }

@@ -56,12 +56,10 @@ impl<T> WakeQueue<T> {
         self.wake_announcers();
     }
 
-    /// Queues an item.
     fn push(&self, item: Arc<T>) {
         lock(&self.0).queue.push_back(item);
     }
 
-    /// Removes the first item.
     fn pop(&self) -> Option<Arc<T>> {
         lock(&self.0).queue.pop_front()
     }

@@ -44,7 +44,6 @@ impl Announcer {
         }
     }
 
-    /// The times of the notifications that the announcer is processing.
     pub(crate) fn notices(&self) -> &Arc<NoticeTimes> {
         &self.notices
     }

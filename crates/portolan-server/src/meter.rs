@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-/// Counts the written bytes of a stream, and records the time of the last progress.
+/// Counts the bytes of a stream that were `handed` to the transport and `written` by it. If they differ and `progress` stands still for
+/// `Config::stall_after`, the driver resets the stream.
 #[derive(Debug)]
 pub(crate) struct Meter {
     handed: AtomicU64,

@@ -49,7 +49,6 @@ impl NoticeTimes {
         notified_at.unwrap_or_else(Instant::now)
     }
 
-    /// Returns a waker that records the time and wakes the announcer.
     pub(crate) fn waker(self: &Arc<Self>) -> Waker {
         Waker::from(Arc::clone(self))
     }

@@ -25,9 +25,9 @@ pub(crate) struct Signal {
 #[derive(Clone, Copy, Debug)]
 #[repr(u8)]
 pub(crate) enum Flag {
-    /// The source may have changed.
+    /// The source may have changed. The task resets it before it loads a publication.
     Changed = 1,
-    /// The transport requests a response.
+    /// The transport requests a response. `ResponseSender::send` resets it. The three flags below are never reset.
     Writable = 1 << 1,
     /// The transport has taken the final status.
     Finished = 1 << 2,

@@ -39,13 +39,13 @@ struct StreamsState {
     broad: Sleepers,
     /// Streams that are affected by changes of their subscribed names.
     narrow: Sleepers,
-    /// All `narrow` streams that loaded before this generation have to be woken.
+    /// All `narrow` streams that loaded before this generation have to be woken, after a large change or by `MAX_BEHIND`.
     floor: Generation,
     watched: Watched,
     behind: Behind,
     /// The kind of streams to wake next. The kinds alternate, so that none of them delays another.
     kind: Kind,
-    /// Whether the streams are queued for the announcer, or about to be.
+    /// Whether the streams are queued for the announcer, or about to be. Only `take_outdated` resets it.
     queued: bool,
 }
 
@@ -57,7 +57,7 @@ struct LinearStream {
     broad: bool,
 }
 
-/// Number of changes since a publication.
+/// The changed names since the publication `mark`. At `MAX_BEHIND`, `mark` becomes the `floor`, and the count restarts.
 #[derive(Debug, Default)]
 struct Behind {
     mark: Generation,
@@ -72,7 +72,7 @@ enum Kind {
     Watching,
 }
 
-/// The changes of a publication.
+/// The changes of a publication. A surplus identifier costs a wake-up, but a missing one leaves its subscribers outdated.
 #[derive(Debug)]
 pub(super) enum Changed {
     /// Names, aliases and globs of the changed resources, before and after the change.

@@ -100,6 +100,7 @@ type ClashKey = (TypeUrl, Name, Sides);
 struct ClashEntry {
     /// Number of clash sets with this clash that affect a stream.
     sets: usize,
+    /// Whether the last report to the observers was `began`. The entry must remain until they get `ended`.
     reported: bool,
     queued: bool,
 }

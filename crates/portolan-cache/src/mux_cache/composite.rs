@@ -44,6 +44,7 @@ impl Composite {
         let others: BTreeSet<_> = held.filter(|url| !is_routed(url)).collect();
         let others = others.into_iter().map(|url| (url, &table.others));
         for (url, parts) in table.types.iter().chain(others) {
+            // If any part lacks the type, the snapshot omits it. Clients would otherwise delete the resources of that part.
             let sets = parts
                 .iter()
                 .map(|part| values[*part].as_ref()?.set(url).cloned());

@@ -62,7 +62,6 @@ impl<K: Clone + Eq + Hash, V> Memo<K, V> {
         kept
     }
 
-    /// The last requested value.
     pub(super) fn last(&self) -> Option<Arc<V>> {
         lock(&self.inner).recent.front().cloned()
     }

@@ -13,7 +13,7 @@ pub(super) struct Routes {
     table: Table,
     /// All parts in use, sorted.
     used: Box<[usize]>,
-    /// By index of the part.
+    /// By index of the part, the types that only other parts serve. A NACK of such a type does not fail the waits of this part.
     foreign_types: Vec<Option<Arc<ForeignTypes>>>,
     composites: Memo<Box<[Option<ValueId>]>, Composite>,
 }

@@ -1,7 +1,8 @@
 use portolan_core::well_known::{CLUSTER, ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET};
 use portolan_core::{Name, Publication, Resource, TypeUrl};
 
-/// The changes of a publication, in the terms of subscriptions.
+/// Decides which streams a publication wakes. A surplus entry costs an empty turn. A missing one makes the status and the waits count a
+/// sleeping stream as up to date, although its client lacks the change.
 #[derive(Debug)]
 pub(super) enum Changes {
     /// The changed types, each with the names, aliases and globs of its changed resources, before and after the change.
@@ -37,7 +38,8 @@ impl Changes {
         if !is_within_limit {
             return Self::Everything;
         }
-        // A client with all clusters gets a transition also for the listeners and routes that it has not requested yet.
+        // A client with all clusters gets a transition also for the listeners and routes that it has not requested yet. An entry without
+        // names wakes the streams that subscribe to the whole type.
         let needs_no_plan = [CLUSTER, ENDPOINT, LOCALITY_ENDPOINT, RUNTIME, SECRET];
         if types.iter().any(|(url, _)| !needs_no_plan.contains(url)) {
             types.push((CLUSTER, Vec::new()));
@@ -45,7 +47,7 @@ impl Changes {
         Self::Identifiers(types)
     }
 
-    /// The number of changed identifiers, and at least 1.
+    /// The number of changed identifiers, and at least 1. It counts towards `MAX_BEHIND` in `wake_order`.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Identifiers(types) => types.iter().map(|(_, names)| names.len()).sum(),

@@ -38,14 +38,14 @@ struct GroupState {
     head: Head,
     publications: Publications,
     table: StreamTable,
-    /// Whether the next publication wakes all streams.
+    /// Whether the next publication wakes all streams. Steering sets it, because it records which configuration each node has ACKed.
     wakes_all: bool,
     /// The last result of [`Group::newly_announced`].
     reported: Generation,
-    /// Whether the group is queued for the announcer, or about to be.
+    /// Whether the group is queued for the announcer, or about to be. Only `take_outdated` resets it.
     queued: bool,
     lifecycle: Lifecycle,
-    /// Whether the group was freed. A new group with the same key is another value.
+    /// Whether the group was freed, which is final. A writer or a stream that finds it set retries with a new group of the same key.
     retired: bool,
 }
 
@@ -130,7 +130,6 @@ impl<K: GroupKey> Group<K> {
         Some(set.clone())
     }
 
-    /// The generation of the newest publication.
     pub(super) fn last(&self) -> Generation {
         self.state().head.last()
     }
@@ -184,7 +183,6 @@ impl<K: GroupKey> Group<K> {
         drop((old, publications, unused));
     }
 
-    /// Makes the next publication wake all streams.
     pub(super) fn wake_all_next(&self) {
         self.state().wakes_all = true;
     }

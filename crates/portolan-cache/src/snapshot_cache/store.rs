@@ -70,6 +70,7 @@ impl<K: GroupKey> SnapshotStore<K> {
                 continue;
             };
             let (next, published) = seen.enter(snapshot.clone());
+            // Unlike `Self::enter`, this leaves an unchanged head alone, so it makes no concurrent `update` run again.
             if next.is_none_or(|next| self.replace(&group, &seen, next)) {
                 return published;
             }

@@ -42,6 +42,7 @@ struct Queued {
     subject: Option<(TypeUrl, Option<Name>)>,
     /// The publication before the change, unless it was deleted.
     before: Option<Arc<Publication>>,
+    /// The last stream that this entry has yielded. It can miss a later subscriber, for which `StreamTable::catch_up` makes up.
     visited: Option<Slot>,
 }
 
@@ -131,7 +132,8 @@ impl Subscribers {
         entries.filter_map(|entry| entry.before.take()).collect()
     }
 
-    /// The newest publication for which all affected streams were woken.
+    /// The newest publication for which all affected streams were woken. Sleeping streams count as up to date with it, so an older result
+    /// only prolongs a wait, but a newer one is a false ACK.
     pub(super) fn announced<'a>(
         &'a self,
         current: Option<&'a Arc<Publication>>,

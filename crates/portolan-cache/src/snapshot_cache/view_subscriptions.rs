@@ -40,7 +40,7 @@ impl StreamSubscriptions {
         follow(group, place, url, watch);
     }
 
-    /// Applies the limits of the first snapshot.
+    /// Applies `max_names` to the names that were added before the first snapshot. The limit affects only the cost.
     pub(super) fn review<K: GroupKey>(
         &mut self,
         (group, place): (&Group<K>, &Place),

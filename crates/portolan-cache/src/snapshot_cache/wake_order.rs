@@ -45,7 +45,8 @@ struct StreamEntry {
     wakes_by_name: bool,
     /// From the wake-up to the next load: the newest publication up to which nothing affected the stream.
     skipped: Option<Arc<Publication>>,
-    /// See [`IdleProgress::settled`](portolan_core::internal::IdleProgress::settled). While the stream sleeps, it reaches further.
+    /// The publication on which the stream last settled, and that settlement extended over skipped ones. The status and the waits read it
+    /// instead of waking the stream, so a generation that is too new is a false ACK.
     settled: Option<(Generation, Settlement)>,
 }
 
@@ -57,6 +58,7 @@ struct Aging {
     mark: Generation,
     /// The streams that loaded before this publication are due.
     floor: Generation,
+    /// How many due streams the announcer may still wake. Each changed resource adds one.
     credit: usize,
 }
 
@@ -182,6 +184,7 @@ impl StreamTable {
         }
     }
 
+    /// Stores a settlement. A repeated one changes nothing, because the stored one may already cover later, skipped publications.
     #[inline]
     pub(super) fn settle(&mut self, slot: Slot, settlement: Settlement) {
         let settled = &mut self.entry(slot).settled;
@@ -266,7 +269,8 @@ impl StreamTable {
         slept.then(|| Arc::clone(&self.entry(slot).waker))
     }
 
-    /// Returns whether the stream slept. With `current`, a narrow stream notes the publications that did not affect it.
+    /// Returns whether the stream slept. With `current`, a narrow stream notes the publications that did not affect it. Call it before
+    /// `Subscribers::pop` removes an entry that affects the stream, or that change would count as skipped.
     fn end_sleep(&mut self, slot: Slot, current: Current<'_>) -> bool {
         let entry = self.entry(slot);
         let seen = entry.seen;

@@ -23,7 +23,7 @@ const GRPC_INDEX: &str = "resource index ";
 
 /// Envoy cuts its messages at this number of bytes.
 const CUT_AT: usize = 4096;
-/// The client chooses the length of a message, so the parser ignores the bytes after these.
+/// The client chooses the length of a message, so the parser ignores the bytes after these. It must be at least `CUT_AT`.
 const MAX_READ: usize = 2 * CUT_AT;
 
 /// The message of a NACK. Most messages list no resource, and the client may then have rejected the whole response.
@@ -38,7 +38,8 @@ pub struct NackText<'a> {
     is_from_envoy: bool,
     /// Whether the type's own function has found the names, so that each of them is a whole name.
     is_from_reader: bool,
-    /// Whether the client may have left further resources unapplied.
+    /// Whether the client may have left further resources unapplied. In doubt it must be `true`: the session can count a resource that a
+    /// complete list omits as applied, and the server does not search that resource for secrets to redact.
     is_cut: bool,
 }
 

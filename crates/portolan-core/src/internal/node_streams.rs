@@ -11,10 +11,11 @@ use super::FastHasher;
 use crate::well_known::{CLUSTER, LISTENER};
 use crate::{Snapshot, TypeUrl};
 
-/// Twice Envoy's longest pause before a reconnect. After this time, the node probably has another bootstrap.
+/// Twice Envoy's longest pause before a reconnect. After this time, the node probably has another bootstrap. Until then, a loss keeps the
+/// node unsettled, and prolongs waits and the steps of a rollout.
 const RECONNECT_TIME: Duration = Duration::from_mins(1);
 
-/// Clients choose their IDs, so the number of nodes with lost streams has a limit.
+/// Clients choose their IDs, so the number of nodes with lost streams has a limit. A further node is judged by its open streams alone.
 const MAX_NODES: usize = 100_000;
 
 /// The gRPC service of a stream.

@@ -76,7 +76,8 @@ pub(super) const fn field(
     }
 }
 
-/// `message_name` is the full name of the type of `body`.
+/// `message_name` is the full name of the type of `body`. A wrong `false` gives the secret to anonymous clients, and a wrong `true` ends
+/// their streams.
 pub(super) fn has_secret_field(message_name: &str, body: &[u8]) -> bool {
     let root = message_named(message_name.as_bytes());
     root.is_some_and(|root| in_message(root, body, 0)) || in_packed_messages(body)

@@ -97,7 +97,7 @@ impl Closer {
         }
     }
 
-    /// For a call that has just lost its client: whether the client had stopped answering.
+    /// For a call that has just lost its client: whether the client had stopped answering. Only the record of the ended stream uses it.
     pub(crate) fn has_timed_out(&self) -> bool {
         !self.closed.load(Ordering::Acquire) && self.silence.is_long()
     }

@@ -68,7 +68,7 @@ impl OpenStreams {
         }
     }
 
-    /// Makes the streams with a node compute their deadlines again.
+    /// Makes the streams with a node compute their deadlines again. A shutdown needs this, because a driver does not watch the drain.
     pub(crate) fn wake_all(&self) {
         self.select(|_| true)
             .iter()

@@ -37,12 +37,12 @@ const MAX_WAITING: usize = 64;
 #[derive(Debug)]
 pub(crate) struct RequestMemory {
     all: Arc<Semaphore>,
-    /// The part of `all` that first requests can use.
+    /// The part of `all` that first requests can use. They precede admission, so the rest stays free for admitted streams.
     starting: Arc<Semaphore>,
     per_connection: usize,
     /// The bytes that each connection has besides `all`.
     own: usize,
-    /// Requests that wait for other connections.
+    /// Requests that wait for other connections. While there are any, `MIN_RATE` applies to the requests with permits of `all`.
     waiting: AtomicUsize,
     connections: Mutex<HashMap<Option<SocketAddr>, Usage>>,
     pub(crate) spare: SpareBuffers,

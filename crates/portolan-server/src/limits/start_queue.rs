@@ -19,7 +19,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::StartStatus;
 
-/// How long a stream waits for its start. Envoy waits 15 s for a resource before it continues without it.
+/// How long a stream waits for its start. Envoy waits 15 s for a resource before it continues without it. A stream that gets no start in
+/// time ends as `Overloaded`.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// How long a stream counts as starting. A client with a slow connection needs longer for its first response, but little
@@ -53,6 +54,7 @@ struct StartQueueState {
     /// The length of the first response of each starting stream.
     starting: BTreeMap<StreamKey, usize>,
     bytes: usize,
+    /// The length of the newest first response. It is the estimate in `starting` until a stream calls `Start::sends`.
     last_len: usize,
     /// The time of the next start at an even rate.
     due: Option<Instant>,

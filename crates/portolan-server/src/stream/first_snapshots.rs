@@ -26,7 +26,7 @@ const LISTENERS: usize = 1;
 /// lack the clusters that those listeners use.
 const LISTENER_WAIT: Duration = Duration::from_secs(1);
 
-/// The number of hexadecimal digits before the size in the version of a set.
+/// The number of hexadecimal digits before the size in `Version::of_set`. With another format, no SotW client would be held.
 const HASH_DIGITS: usize = 32;
 
 /// The groups that the publish loop protects, by name.
@@ -34,7 +34,8 @@ const HASH_DIGITS: usize = 32;
 pub(crate) struct ProtectedGroups(Mutex<HashMap<String, ProtectedGroup>>);
 
 struct ProtectedGroup {
-    /// For each of [`TYPES`], the held streams by their IDs. `None` if the type is not protected.
+    /// For each of [`TYPES`], the held streams by their IDs. `None` if the type is not protected. The publish loop reads them after
+    /// `on_change`, which runs under the lock and so must not call `held` itself.
     held: [Option<BTreeMap<u64, HeldStream>>; 2],
     on_change: Box<dyn Fn() + Send + Sync>,
 }
@@ -102,7 +103,7 @@ impl FirstSnapshotHold {
         }
     }
 
-    /// Whether the client must not get this snapshot.
+    /// Whether the client must not get this snapshot. It also updates the hold, so call it after `note_request` and for each load.
     pub(super) fn withholds(&self, view: &dyn View, snapshot: &Snapshot) -> bool {
         let [clusters, listeners] = self.reports.each_ref().map(Cell::get);
         if !matches!(clusters, Report::Has(_)) && !matches!(listeners, Report::Has(_)) {

@@ -25,7 +25,6 @@ pub(super) struct LongWaits {
 }
 
 impl LongWaits {
-    /// Creates the state of a stream that starts now.
     pub(super) fn new() -> Self {
         Self {
             snapshot_deadline: Some(Instant::now() + SNAPSHOT_WAIT),

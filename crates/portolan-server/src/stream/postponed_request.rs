@@ -25,7 +25,6 @@ pub(super) struct PostponedRequest {
 }
 
 impl PostponedRequest {
-    /// Creates the state of a stream that starts now.
     pub(super) fn new() -> Self {
         Self {
             request: None,

@@ -46,7 +46,8 @@ pub(crate) struct RecentStreams {
 
 #[derive(Debug, Default)]
 struct PreviousStreams {
-    /// When the streams ended after which the server knew the resources of their nodes.
+    /// When the streams ended after which the server knew the resources of their nodes. An entry spares the next stream its re-send. A
+    /// missing one only costs that re-send, but a wrong one can leave an Envoy with other resources than its versions claim.
     ended: HashMap<u64, Instant>,
     /// The same in the order of time, including streams that a later one has continued.
     order: VecDeque<(u64, Instant)>,

@@ -38,6 +38,7 @@ const CLOSE_DELAY: Duration = Duration::from_secs(5);
 /// The status message is cut at its end, which has the remedy.
 const MAX_NAME_LEN: usize = 64;
 
+/// Only for the early refusal of a client that resumes. A missing type leaks nothing, because `check_secret_access` reads all types.
 static TYPES_WITH_SECRETS: [TypeUrl; 8] = [
     SECRET,
     LISTENER,

@@ -40,6 +40,7 @@ type NodeKey = u64;
 struct DisconnectedNodes {
     /// The number of each node's newest stream, while that stream is open.
     newest: HashMap<NodeKey, u64>,
+    /// The node's next session distrusts the reported versions of these resources. `note` and `forget` keep `order` and `bytes` in step.
     nodes: HashMap<NodeKey, Left>,
     /// The nodes by the time of their last stream, oldest first.
     order: BTreeMap<u64, NodeKey>,
@@ -81,7 +82,7 @@ impl UnackedAtDisconnect {
         (Some(registration), memory.forget(key))
     }
 
-    /// Whether the node has an open stream for clusters alone.
+    /// Whether the node has an open stream for clusters alone. The transitions of its other streams then stop waiting for a CDS request.
     pub(super) fn has_cluster_stream(&self, node: &str) -> bool {
         let key = self.key(node, Some(&CLUSTER));
         lock(&self.memory).newest.contains_key(&key)

@@ -45,6 +45,7 @@ impl RepeatedNames {
         if let Request::Sotw(request) = &inbound.request {
             // On a service for one type, an empty URL means the same type.
             let url = &request.type_url;
+            // The session takes a repetition to mean the names of the type's previous request, so no older list may remain.
             self.0.retain(|list| {
                 list.type_url != *url && !list.type_url.is_empty() && !url.is_empty()
             });

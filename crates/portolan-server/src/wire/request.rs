@@ -66,7 +66,6 @@ impl Inbound {
         }
     }
 
-    /// The error of a NACK.
     pub(crate) fn error_mut(&mut self) -> Option<&mut ErrorDetail> {
         match &mut self.request {
             Request::Sotw(request) => request.error.as_mut(),
@@ -83,7 +82,6 @@ impl Inbound {
     }
 }
 
-/// Decodes a request.
 pub(super) fn read(
     variant: Variant,
     message: Bytes,

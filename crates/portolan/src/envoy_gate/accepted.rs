@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use portolan_core::internal::lock;
 use portolan_core::{Snapshot, TypeUrl, Version};
 
-/// The number of accepted snapshots that a gate remembers.
+/// The number of accepted snapshots that a gate remembers. A forgotten one only costs another run of Envoy.
 const MAX_ACCEPTED: usize = 64;
 
 /// A verdict also depends on the machine, for example on certificate files, so it expires.

@@ -30,7 +30,8 @@ pub(super) type Key = (TypeUrl, Name);
 /// The cluster of the management server. Nothing is fetched from it.
 pub(super) const ADS: &str = "portolan-envoy-gate-ads";
 
-/// A secret, a cluster or a listener, with all resources that were inlined into it.
+/// A *part*: a secret, a cluster or a listener (the `owner`), with all resources that were inlined into it (the `pieces`). The search in
+/// `blame` can only blame an inlined resource that `pieces` lists.
 #[derive(Clone, Debug)]
 pub(super) struct FoldedResource {
     owner: Key,

@@ -20,7 +20,8 @@ use tokio::time::Instant;
 use super::{Call, ErrorRateCheck, Side, Unhealthy};
 
 impl ErrorRateCheck {
-    /// The verdict on these reports, or on later ones if a draining pod can explain it. The call has waited for them since `started`.
+    /// The verdict on these reports, or on later ones if a draining pod can explain it. The call has waited for them since `started`. An
+    /// error fails the step of the rollout, whose timeout also covers the waits here.
     pub(super) async fn conclude(
         &self,
         call: &Call<'_>,

@@ -34,7 +34,7 @@ use self::volume::{History, Volumes};
 const BACKLOG: usize = 4096;
 /// The rollouts whose last rates of the other nodes are remembered.
 const MAX_BASELINES: usize = 64;
-/// How often a replica reports the requests of its nodes to the others during a rollout.
+/// How often a replica reports the requests of its nodes to the others during a rollout. `check` waits up to twice this time for them.
 const SHARE_EVERY: Duration = Duration::from_secs(2);
 
 /// A [health check](crate::steering::RolloutPlan::with_health_check) that fails if the canaries have more errors than the other nodes.
@@ -121,7 +121,7 @@ struct Call<'a> {
 
 /// The reason why the canaries fail a judgement.
 enum Unhealthy {
-    /// They have no other fault.
+    /// Requests are missing, and there is no other fault. Only this reason lets `conclude` wait for a draining pod.
     FewRequests(String),
     Other(String),
 }
@@ -383,6 +383,7 @@ impl ErrorRateCheck {
         }
     }
 
+    /// Returns and stores the sums to compare with. The earlier ones remain if `others` has too few requests, as in the last step.
     fn baseline(&self, rollout: ConfigId, others: Sums) -> Sums {
         let mut known = lock(&self.shared.baselines);
         let at = known.iter().position(|(id, _)| *id == rollout);

@@ -14,7 +14,7 @@ use super::sample::Sample;
 
 /// The time in which a report loses two thirds of its weight in the usual rate of its node.
 const MEMORY: Duration = Duration::from_mins(5);
-/// A node has a usual rate after reports for this time.
+/// A node has a usual rate after reports for this time. It is also the least lag by which `joined_after` recognizes a successor.
 const MIN_HISTORY: Duration = Duration::from_secs(15);
 const MAX_NODES: usize = 100_000;
 /// The nodes in the report to other replicas.

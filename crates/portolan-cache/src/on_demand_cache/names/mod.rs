@@ -114,10 +114,10 @@ struct NameEntry {
     ticket: Ticket,
     subscribers: usize,
     stage: Stage,
-    /// The start of the last lookup.
+    /// The start of the last lookup. Of two results for one resource, `Results` keeps the one with the later start.
     started: Moment,
     timer: Option<Duration>,
-    /// Whether a resolution was started, so that its end must be reported.
+    /// Whether a resolution was started. The resolver then gets one `Step::Release` when the entry is deleted or moves to `InBase`.
     begun: bool,
     /// Whether the result is kept without a subscription.
     kept: bool,
@@ -350,7 +350,6 @@ impl<K: GroupKey> Names<K> {
         None
     }
 
-    /// Processes the timer of an entry.
     fn process_timer(&mut self, ticket: Ticket) -> Vec<Key> {
         self.set_timer(ticket, None);
         let Some(entry) = self.entry(ticket) else {

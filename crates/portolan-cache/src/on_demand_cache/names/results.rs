@@ -59,7 +59,7 @@ struct HeldResource {
 /// The work that follows from a change of the results.
 #[derive(Debug, Default)]
 pub(super) struct Effects {
-    /// The published names that may have changed.
+    /// The names that the store publishes again. A surplus one is harmless, but a missing one keeps its old entry in the snapshot.
     pub(super) changed: Vec<Key>,
     /// The requested names that need another lookup.
     pub(super) outdated: Vec<Key>,

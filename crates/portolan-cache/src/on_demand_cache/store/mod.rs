@@ -45,6 +45,7 @@ pub(super) struct OnDemandStore<K: GroupKey> {
 struct OnDemandState<K: GroupKey> {
     names: Names<K>,
     bases: BTreeMap<K, Snapshot>,
+    /// The number of open streams of each group. Only a group with an entry gets the fallback, so that the others can be freed.
     views: BTreeMap<K, usize>,
     /// The groups whose base is not published yet, with the number of its change. Every thread that publishes for such a
     /// group includes the new base, because the entries of `names` do not fit the former one.
@@ -395,7 +396,7 @@ impl<K: GroupKey> OnDemandStore<K> {
         }
     }
 
-    /// Wakes the resolver if there is a step to take.
+    /// Wakes the resolver if there is a step to take. Call it without the lock after each change of `names`, or lookups would stall.
     fn wake(&self) {
         if !self.state().names.is_ready() {
             return;

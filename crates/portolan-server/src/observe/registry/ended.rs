@@ -25,6 +25,7 @@ pub struct EndedStream {
     ended: SystemTime,
     /// See [`OversizedFailures::failing_since`].
     failing_since: Option<SystemTime>,
+    /// The fleet page reads this and the next two fields to list the nodes that may still run with an outdated configuration.
     pub(super) was_outdated: bool,
     pub(super) last_complete: Option<SystemTime>,
     was_unresponsive: bool,

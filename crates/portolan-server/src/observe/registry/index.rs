@@ -36,8 +36,9 @@ pub(super) struct Slot {
     mailbox: Mailbox,
     task: Waker,
     progress: Mutex<StreamProgress>,
+    /// Counts the changes of `progress`. `NodeSummaries` reuses its copy while this stays equal, so writers must use `progress_mut`.
     updates: AtomicUsize,
-    /// Whether the node has had a stream for a single type, and another stream, while this one was open.
+    /// Whether the node has had a stream for a single type, and another stream, while this one was open. Only then is an arrival shared.
     has_siblings: AtomicBool,
 }
 
@@ -56,13 +57,11 @@ impl Slot {
         }
     }
 
-    /// Makes the stream re-send the NACKed resources.
     pub(super) fn resend(&self) {
         self.mailbox.resend_nacked();
         self.task.wake_by_ref();
     }
 
-    /// Makes the stream end its delays.
     pub(super) fn end_delays(&self) {
         self.mailbox.end_delays();
         self.task.wake_by_ref();
@@ -133,7 +132,8 @@ impl Index {
         slots.len() == 1
     }
 
-    /// Passes the resources that have arrived on one stream to the node's other streams.
+    /// Passes an *arrival* (new clusters, or corrected secrets or extension configurations) to the node's other streams. These re-send the
+    /// NACKed resources that may have lacked them. A surplus arrival can cost another NACK, but a missing one leaves a NACK unrepaired.
     pub(super) fn share_arrival(&self, from: &Arc<Slot>, arrival: &Arrival) {
         if !from.has_siblings.load(Ordering::Relaxed) {
             return;

@@ -16,7 +16,8 @@ const MAX_NAMED_HOSTS: usize = 16;
 /// The newest record of a stream, without the parts that change with each response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecordSummary {
-    /// The newest publication of which the client has answered all changes, while a delayed removal kept the stream from settling.
+    /// The newest publication of which the client has answered all changes, while a delayed removal kept the stream from settling. It is
+    /// never reset, so readers must compare its generation.
     pub(crate) before_removals: Option<Settlement>,
     /// The type of the next request that the session expects.
     pub(super) expected_request: Option<TypeUrl>,
@@ -39,7 +40,7 @@ struct Faults {
 }
 
 impl RecordSummary {
-    /// Takes the record at the end of a turn. Returns whether anything has changed.
+    /// Takes the record at the end of a turn. Returns whether anything has changed, because the status gets a new copy only then.
     pub(crate) fn update(&mut self, turn: &TurnEnd<'_>) -> bool {
         let Some(record) = turn.record else {
             return false;

@@ -69,10 +69,10 @@ pub(super) struct Driver<'a> {
     long_waits: LongWaits,
     /// The start of the session's clock.
     epoch: Instant,
-    /// `None` after the transport has taken the first response.
+    /// The place in the start queue, which keeps other streams waiting. `None` after the transport has taken the first response.
     start: Option<Start>,
     ending: Option<Ending>,
-    /// `None` for a node without an id.
+    /// Passes the unACKed resources on to the node's next stream. `None` for a node without an id.
     registration: Option<Registration>,
     /// `None` for other clients than Envoy.
     resync: Option<Box<Resync>>,
@@ -80,7 +80,7 @@ pub(super) struct Driver<'a> {
     answered: bool,
     /// Whether the session has events that the last iteration did not report.
     events_left: bool,
-    /// The number of the session's next events that the status already has.
+    /// The number of the session's next events that `end_turn` has passed to the status early. `report_events` must not count them again.
     recorded_events: usize,
     summary: RecordSummary,
     /// The largest request since the client had ACKed everything. Its names can cause work until then.
@@ -184,7 +184,7 @@ impl<'a> Driver<'a> {
                 stream.remember(unacked)
             });
             if let Some(resync) = &self.resync {
-                // Without the memory, the next stream must count as one whose previous stream is unknown.
+                // Without the memory, the next stream must count as one whose previous stream is unknown. That costs only a re-send.
                 let is_known = is_remembered && server.recent_streams.close(resync, &self.session);
                 resync.hand_over(&mut self.view, is_known && has_acked_all);
             }

@@ -90,6 +90,7 @@ impl Driver<'_> {
                     ..
                 }
             ) {
+                // The client has ACKed everything, so its earlier requests cause no further work.
                 self.largest_request = Size::default();
             }
             if self.recorded_events == 0 {

@@ -41,7 +41,7 @@ pub(super) struct Culprit {
     pub(super) resource: Key,
     /// The path of a filter chain or virtual host in that resource.
     pub(super) member: Option<String>,
-    /// Whether it differs from the published snapshot. Holding it cannot help otherwise.
+    /// Whether it differs from the published snapshot. Otherwise holding it cannot help, and the gate denies the whole snapshot.
     pub(super) is_changed: bool,
 }
 
@@ -157,6 +157,7 @@ impl InvalidPart<'_> {
             let without = self.fold(&self.snapshot).without(suspect);
             match self.run(&without)? {
                 Run::Accepted => return Ok(Some(suspect.clone())),
+                // Another error means that this resource has caused the first one, and that a further one is invalid too.
                 Run::Rejected(other) if other != self.message && !is_user_changed => {
                     first_of_several.get_or_insert(suspect);
                 }

@@ -132,6 +132,7 @@ impl Cluster {
         }
     }
 
+    /// A wrong `true` costs the test a merge window, but a wrong `false` lets its first request see the old endpoints.
     fn may_lag(&self, earlier: Option<&Self>) -> bool {
         // Counters restart if a cluster is removed and added again.
         let Some(earlier) = earlier.filter(|earlier| earlier.updates <= self.updates) else {
