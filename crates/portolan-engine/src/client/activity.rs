@@ -15,9 +15,10 @@ const MAX_NAMES: usize = 256;
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     pub(crate) reopened: Reopened,
-    /// Whether the client has ACKed any response.
+    /// Whether the client has ACKed any response. Without an ACK, the progress assumes no earlier version of a NACKed resource.
     pub(crate) has_acked: bool,
-    /// Whether the session has forgotten an unanswered response, and the client has not answered all remembered ones since.
+    /// Whether the session has forgotten an unanswered response, and the client has not answered all remembered ones since. While it is
+    /// set, the progress does not take the type as completely sent.
     pub(crate) has_assumed_ack: bool,
     /// The newest NACK since the stream last settled without one.
     pub(crate) last_nack: Option<Box<LastNack>>,
@@ -37,7 +38,7 @@ pub(crate) enum Reopened {
 pub(crate) struct LastNack {
     pub(crate) nonce: Nonce,
     pub(crate) message: Arc<str>,
-    /// Whether the client has answered no other response of the type since.
+    /// Whether the client has answered no other response of the type since. Only then can the progress report the NACK as decisive.
     pub(crate) is_last_answer: bool,
     /// The number of NACKs of the type since the end of the last turn.
     pub(crate) since_turn: usize,

@@ -14,7 +14,7 @@ pub(crate) struct ConfigSourceResends {
     pub(crate) unread: Vec<TypeUrl>,
     /// Whether the next response with scopes is for a new `ConfigSource`, so that their routes must follow it.
     pub(crate) routes_follow_scopes: bool,
-    /// The resources of the last turn, if the client holds a type once per `ConfigSource`.
+    /// The resources of the last turn, if the client holds a type once per `ConfigSource`. Without them, each reference counts as new.
     pub(crate) last_turn: Option<Snapshot>,
 }
 

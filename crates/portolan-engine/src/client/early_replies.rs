@@ -3,7 +3,7 @@ use alloc::vec::Vec;
 use portolan_core::{Name, TypeUrl};
 
 /// Most names that are remembered one by one for one type. Clients request a cluster and its endpoints at almost the same
-/// time, so there are few responses in between.
+/// time, so there are few responses in between. Above the limit, the server re-sends the whole type.
 const MAX_NAMES: usize = 64;
 
 /// Names that need a reply to the first request of their type, changed or not, because the client was sent a resource that

@@ -15,7 +15,8 @@ use super::TypeState;
 use crate::Variant;
 use crate::message::Request;
 
-/// Most names that are remembered one by one. If there are more, no version of the type is trusted.
+/// Most names that are remembered one by one. If there are more, no version of the type is trusted. `reconnect.rs` uses it for unACKed
+/// names.
 pub(super) const MAX_NAMES: usize = 64;
 
 /// The versions that a client can report in its first requests if it continues a stream.

@@ -35,7 +35,8 @@ pub(crate) struct FalseAcks {
     /// Resources that were NACKed alone, and are no longer published. They count as NACKed again if the same version returns, as in
     /// the quarantine's search, because the client still has these bytes as its last ones.
     withdrawn: VecDeque<(Name, Version)>,
-    /// The NACKs that a publication has ended. Each member stays until the client ACKs another version of it.
+    /// The NACKs that a publication has ended. Each member stays until the client ACKs another version of it. That ACK causes the repair of
+    /// the NACKed resources that use the member (`take_corrected`).
     ended: VecDeque<RememberedNack>,
     /// The limit of `sent`, `nacks`, `withdrawn` and `ended`.
     max: usize,

@@ -22,7 +22,7 @@ pub(crate) struct LastAcked {
     acked: Option<Selection>,
     /// Resources that the client NACKed, of which it never ACKed a version. No response has lacked them since.
     unacked: BTreeSet<Name>,
-    /// How many more NACKs of the ACKed resources alone may be about missing ones.
+    /// How many more NACKs of the ACKed resources alone may be about missing ones. At 0, the server clears `unacked` and stops restoring.
     expected: usize,
     /// How often the first response was repeated.
     repeats: usize,

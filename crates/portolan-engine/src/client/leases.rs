@@ -75,7 +75,7 @@ impl Leases {
         expires
     }
 
-    /// Takes the names out of the schedule that need a renewal now.
+    /// Takes the names out of the schedule that need a renewal now. Only `start` or `renew_now` schedules them again.
     pub(crate) fn take_due(&mut self, now: Duration) -> Vec<Name> {
         let mut due = Vec::new();
         let Some(schedule) = self.schedule.as_mut().filter(|schedule| schedule.is_due) else {

@@ -6,7 +6,7 @@ use core::time::Duration;
 #[derive(Debug, Default)]
 pub(crate) struct NackRetry {
     due: Option<Duration>,
-    /// How often they were re-sent since the client last ACKed everything.
+    /// How often they were re-sent since the client last ACKed everything. Each attempt doubles the next wait.
     count: u32,
 }
 

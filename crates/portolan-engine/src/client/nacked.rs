@@ -30,12 +30,13 @@ pub(crate) struct NackedResources {
     pub(crate) corrections: Option<Box<Corrections>>,
     pub(crate) causes: NackCauses,
     /// The resources whose previous versions the client may still use, for safe transitions. Unlike the batches, this
-    /// includes late NACKs and removed resources.
+    /// includes late NACKs and removed resources. A surplus name delays removals without a time limit, whereas a missing one lets the
+    /// planner remove a cluster that the client still uses.
     pub(crate) unreplaced: NackedBatches,
     /// SotW: the version of a NACKed response whose valid resources the client applied. Until its next ACK, the client reports
-    /// an older one.
+    /// an older one. The transition of its next stream starts from this version. An empty version stands for an unknown one.
     pub(crate) applied: Option<Version>,
-    /// Whether an event has reported a NACK, and none has reported its end.
+    /// Whether an event has reported a NACK, and none has reported its end. Only `Turn::report_cleared_nacks` clears it.
     pub(crate) is_reported: bool,
 }
 
@@ -145,6 +146,7 @@ impl NackedBatches {
     }
 
     /// Adds the names of a NACKed response that no later response replaced.
+    /// `left_behind` returns such a batch even if all its members exist, so the planner can re-send them.
     pub(crate) fn add_rest(&mut self, names: ResponseNames) {
         self.add_batch(names, true);
     }

@@ -15,7 +15,7 @@ const AFTER_TIMEOUT: u32 = 5;
 pub(crate) struct Pacing {
     /// The newest response with changes, and when it was sent.
     last: Option<(Nonce, Duration)>,
-    /// Whether changes wait for `last`.
+    /// Whether changes wait for `last`. Only then is there a deadline. Each turn that compares the type decides this anew.
     waiting: bool,
     /// A response that was not read in time.
     timed_out: Option<Nonce>,
@@ -36,7 +36,7 @@ impl Pacing {
         self.last = Some((nonce, now));
     }
 
-    /// Notes the newest response that the client has read.
+    /// Notes the newest response that the client has read. Answers do not update this state, so call this before `delays`.
     pub(crate) fn note_read(&mut self, read: Option<Nonce>) {
         let is_unread = |nonce: &Nonce| read.is_none_or(|read| read < *nonce);
         self.timed_out = self.timed_out.filter(is_unread);

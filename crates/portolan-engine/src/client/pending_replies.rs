@@ -4,7 +4,8 @@ use alloc::string::String;
 
 use portolan_core::Name;
 
-/// Replies that the client waits for, even if no resource changed (C-259).
+/// Replies that the client waits for, even if no resource changed (C-259). `Turn::compose` clears them all, and only adds the subscribed
+/// names with a pending entry again. Code that adds a reply to a type that the turn has passed must set `Client::needs_turn`.
 #[derive(Debug, Default)]
 pub(crate) struct PendingReplies {
     /// How to reply to the first request of the type.
@@ -33,7 +34,8 @@ pub(crate) enum InitialReply {
     ResumeVersions { even_if_empty: bool },
 }
 
-/// Why a name needs a reply.
+/// Why a name needs a reply. `Draft::add_replies` handles each reason. A full-state response only follows the reasons that
+/// `full_state::needs_reply` lists, and `PendingReplies::add` lists those that never replace an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyReason {
     /// The client subscribed to it, perhaps again.

@@ -33,14 +33,14 @@ pub(crate) struct Suspects {
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     place: Place,
-    /// Whether the client NACKed it in a response of its own.
+    /// Whether the client NACKed it in a response of its own. `queue_again` then never groups it with others.
     alone: bool,
-    /// Whether it changed since it was sent.
+    /// Whether it changed since it was sent. Its group is then sent as a change, and the delivery record lists it as unsent.
     changed: bool,
     evidence: Evidence,
 }
 
-/// What the client's answers show about a suspect.
+/// What the client's answers show about a suspect. This only decides the blame in the delivery record, and changes no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
     /// The newest response with it was NACKed.
@@ -93,7 +93,7 @@ impl Suspects {
         self.suspects.contains_key(name)
     }
 
-    /// Whether the client NACKed the newest response with the name.
+    /// Whether the client NACKed the newest response with the name. Also true of each queued name, even a bystander.
     pub(crate) fn is_nacked(&self, name: &Name) -> bool {
         let suspect = self.suspects.get(name);
         suspect.is_some_and(|suspect| !matches!(suspect.place, Place::Sent(_)))

@@ -12,7 +12,7 @@ pub(crate) struct Ttls {
     ttls: BTreeMap<Name, Ttl>,
     /// The same names, by the time of their next refresh.
     due: BTreeSet<(Duration, Name)>,
-    /// Version and publication of the newest response that was no heartbeat.
+    /// Version and publication of the newest response that was no heartbeat. A refresh of single resources repeats both.
     newest: Option<(Version, Generation)>,
     /// Whether `poll_due` reported the first refresh, so that it is no deadline any longer.
     is_reported: bool,
@@ -90,7 +90,7 @@ impl Ttls {
         *self = Self::default();
     }
 
-    /// Takes out the first resource whose refresh is due by `until`.
+    /// Takes out the first resource whose refresh is due by `until`. Its refreshes end unless the caller puts it back or sends its body.
     pub(crate) fn pop(&mut self, until: Duration) -> Option<(Name, Ttl)> {
         self.due.first().filter(|(due, _)| *due <= until)?;
         self.is_reported = false;

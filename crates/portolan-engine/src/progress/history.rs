@@ -1,4 +1,5 @@
-//! Applies each turn to the progress of one origin.
+//! Applies each turn to the progress of one origin. A type is *open* while the delivery record lists it as unanswered. A *substitute* is a
+//! snapshot that steering serves in place of the group's latest one, the *model*.
 
 use alloc::collections::BTreeMap;
 use alloc::format;

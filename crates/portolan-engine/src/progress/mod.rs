@@ -1,4 +1,5 @@
-//! Tracks how far the client has come in the publications of each [origin](Origin) that has sinks.
+//! Tracks how far the client has come in the publications of each [origin](Origin) that has sinks. The sinks end a publisher's waits by
+//! this progress. In case of doubt, a resource must therefore stay behind, which only prolongs a wait.
 //!
 //! Say a client has settled on publication 4. The usual change needs no [`ClientProgress`], and so no allocation:
 //!

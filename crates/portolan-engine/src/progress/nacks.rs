@@ -14,7 +14,8 @@ use portolan_core::{Facts, Name, RejectedResource, TypeUrl};
 use super::turn::Step;
 use crate::client::TypeState;
 
-/// Lists the rejected resources of this turn. Returns whether one of the previous turn was changed, re-sent or dropped.
+/// Lists the rejected resources of this turn. Returns whether one of the previous turn was changed, re-sent or dropped. The caller then
+/// reopens the type for all publications.
 pub(super) fn update_rejected(progress: &mut TypeProgress, step: &Step<'_>) -> bool {
     let url = &progress.url;
     let mut rejected = Vec::new();
@@ -55,7 +56,7 @@ pub(super) fn awaits_repair(state: &TypeState, step: &Step<'_>) -> bool {
     })
 }
 
-/// Continues the history of each NACK. Returns whether a resource is rejected anew, or for another reason.
+/// Continues the history of each NACK. Returns whether a resource is rejected anew, or for another reason. That counts as a setback.
 pub(super) fn update_nacked(progress: &mut TypeProgress, step: &Step<'_>) -> bool {
     let url = progress.url.clone();
     let is_open = step.is_open(&url);

@@ -26,7 +26,7 @@ pub(super) struct SentTurn {
     last: Nonce,
     /// The publication from which they were built.
     pub(super) generation: Generation,
-    /// Whether they may contain versions that this publication does not have.
+    /// Whether they may contain versions that this publication does not have. Their NACK is then not decisive for the publication.
     pub(super) has_delays: bool,
     /// The newest turn that had nothing to send beyond these responses.
     completes: Option<Checkpoint>,

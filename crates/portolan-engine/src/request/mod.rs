@@ -87,7 +87,7 @@ impl Client {
             .has_legacy_wildcard(resource_type, stream.features)
     }
 
-    /// Notes the new subscription outside of its type, and reports it.
+    /// Notes the new subscription outside of its type, and reports it. Call this after the request has updated the replies and claims.
     fn subscribed_to(&mut self, at: usize, change: SubscriptionUpdate) {
         self.types[at].has_new_names |= !change.added.is_empty();
         let state = &self.types[at];

@@ -21,7 +21,7 @@ impl TypeState {
         }
     }
 
-    /// Notes the resources that the client has after a response.
+    /// Notes the resources that the client has after a response. Suspects and the later parts of a split response count already.
     /// If the response `is_complete`, the client has `set`. Otherwise changes are paced, and only the sent names are noted.
     pub(super) fn note_delivered(
         &mut self,

@@ -14,7 +14,7 @@ const FEW: usize = 16;
 
 /// The changes that a client needs to have all subscribed resources of a set.
 ///
-/// This is the only comparison: it serves requests and publications, SotW and delta.
+/// This is the only comparison: it serves requests and publications, SotW and delta. The callers add pending replies and NACKed resources.
 #[derive(Debug)]
 pub(super) enum Changes {
     /// A difference between two sets, which other streams need too.

@@ -25,9 +25,10 @@ pub(super) struct ResponseContext<'a> {
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) payload: Option<Payload>,
-    /// Whether the client, after this response, has everything that it subscribes to.
+    /// Whether the client, after this response, has everything that it subscribes to. The whole set then counts as delivered, so a wrong
+    /// `true` loses a change. With `false`, the stream cannot settle in this turn.
     pub(super) is_complete: bool,
-    /// Whether new or changed resources wait, and not only removals.
+    /// Whether new or changed resources wait, and not only removals. Only then do later types wait too.
     pub(super) delays_upserts: bool,
 }
 

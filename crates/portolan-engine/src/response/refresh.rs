@@ -186,6 +186,7 @@ impl TypeState {
 
     /// Whether heartbeats do not suffice. A SotW client may lack resources while a response is unanswered or NACKed.
     fn needs_bodies(&self) -> bool {
+        // For a virtual host, a resource without a body would report that the host does not exist.
         let is_unsure = self.subscription.variant() == Variant::Sotw
             && (!self.in_flight.is_settled() || !self.nacked.is_empty());
         is_unsure || self.resource_type.missing_name() == MissingName::EmptyResource

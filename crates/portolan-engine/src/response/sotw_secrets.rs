@@ -21,7 +21,7 @@ pub(super) fn complete(payload: &mut Payload, state: &TypeState, set: &ResourceS
     let delivered = nacked.last_acked.iter().chain(in_flight);
     let delivered = delivered.filter(|resource| subscription.names_name(resource.name()));
     let mut all: BTreeMap<&Name, &Resource> = BTreeMap::new();
-    // Later layers win: published, ACKed, in flight, and this response. A change that is not in `payload` is therefore not sent.
+    // Later layers win: published, ACKed, in flight, and this response. A resource that the client has changes only through `payload`.
     let layers = current.iter().filter(is_trusted).chain(delivered);
     for resource in layers.chain(payload.resources.iter()) {
         all.insert(resource.name(), resource);

@@ -2,7 +2,7 @@ use alloc::collections::BTreeMap;
 
 use portolan_core::{Name, Resource, ResourceSet};
 
-/// A large shared set with a small private patch. A stream uses it to store its subscribed or delivered names.
+/// A large shared set with a small private patch. `NameSet` stores the subscribed names of a stream in it.
 ///
 /// Thousands of streams with nearly the same names share one base and differ in a few entries. The memory of a stream
 /// therefore does not grow with the collection. The user of an overlay defines the meaning of the patch entries.

@@ -74,6 +74,7 @@ impl<'a> Candidates<'a> {
             }
             return units;
         }
+        // `mark_changed_inputs` reads `is_pure_move`. Apart from that, the order of the marks only decides which reason is reported.
         self.new_clusters.mark_pure_moves(cx, referrers, &mut units);
         let preconditions = Preconditions {
             cx,

@@ -19,7 +19,7 @@ pub(super) struct Context<'a> {
     pub(super) config: &'a SessionConfig,
     pub(super) times: &'a SafeTimes,
     pub(super) now: Duration,
-    /// The newest publication.
+    /// The newest publication. In `Planner::end_turn` and `Planner::delays_type`, it is the permitted snapshot instead.
     pub(super) target: &'a Snapshot,
     pub(super) cluster_type: &'a ResourceType,
     pub(super) endpoint_type: &'a TypeUrl,

@@ -429,7 +429,7 @@ impl Removal {
     }
 }
 
-/// Whether a removed cluster must not stay, even if the client uses it.
+/// Whether a removed cluster must not stay, even if the client uses it. `backends` then counts it as replaced, which can end waits.
 pub(super) fn cannot_stay(cx: &Context<'_>, name: &Name) -> bool {
     let Some(clusters) = cx.clusters() else {
         return false;

@@ -41,13 +41,14 @@ struct DroppedReference {
 /// Why the client may still use one resource.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
-    /// It NACKed the change of a user.
+    /// It NACKed the change of a user. The removal then waits without a time limit.
     pub(super) is_nacked: bool,
     /// Since when it has not answered the change of a user.
     pub(super) unanswered: Option<Duration>,
     /// The end of the grace period and drain time of the ACKed changes.
     pub(super) until: Option<Duration>,
-    /// One of the users is a listener whose connections drain.
+    /// One of the users is a listener whose connections drain. This only selects the reported reason, because `until` includes the drain
+    /// time.
     pub(super) drains: bool,
 }
 

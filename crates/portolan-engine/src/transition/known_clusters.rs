@@ -19,7 +19,8 @@ pub(super) struct KnownClusters {
 }
 
 impl KnownClusters {
-    /// Whether a cluster has certainly never served a request: the client has not answered it, and was never sent its assignment.
+    /// Whether a cluster has certainly never served a request: the client has not answered it, and was never sent its assignment. Such a
+    /// cluster is removed without a delay, so each doubt must result in `false`.
     pub(super) fn was_never_active(&self, cx: &Context<'_>, cluster: &Resource) -> bool {
         let (Some(answered), Some(clusters), Some(endpoints)) =
             (&self.answered, cx.clusters(), cx.endpoints())

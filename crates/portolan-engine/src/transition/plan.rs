@@ -23,7 +23,7 @@ pub(crate) struct Plan {
     pub(crate) events: Vec<Event>,
     /// Unchanged resources that the client must answer again before a removal can follow.
     pub(crate) resends: Vec<Key>,
-    /// If updates wait, the clusters to which the changed resources newly refer.
+    /// If updates wait, the clusters to which the changed resources newly refer. A `KeptPlan` reviews only these.
     pub(super) new_clusters: BTreeMap<Name, NewCluster>,
 }
 

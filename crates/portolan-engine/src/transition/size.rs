@@ -1,4 +1,4 @@
-//! Checks the size of intermediate sets.
+//! Checks the size of intermediate sets. If one is too large, the planner ends all delays.
 
 use portolan_core::{ResourceSet, Snapshot, SotwMode, TypeUrl};
 

@@ -3,7 +3,8 @@ use core::time::Duration;
 /// How long a change waits that may block requests.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
 
-/// The time that a reconnecting client has to request its next type. The server removes none of its clusters earlier.
+/// The time that a reconnecting client has to request its next type. The server removes none of its clusters earlier. It also limits the
+/// pause for an unknown version of clusters (`Resume::infer_clusters`), and the wait after the ACKs in `RoutesFirst`.
 pub(super) const RESUME_TIME: Duration = Duration::from_secs(1);
 
 /// The order and timing in which the server sends the changes of a publication.

@@ -31,7 +31,8 @@ pub(crate) struct Delivered {
     exceptions: Exceptions,
     /// Whether an exception may have other identifiers than its name.
     has_identifiers: bool,
-    /// Total length of the names and versions from `initial_resource_versions`.
+    /// Total length of the names and versions from `initial_resource_versions`. They count towards the client's limit. Removing a claim
+    /// does not lower the sum, so `claims_anything` holds until `replace`, `update` or `retain` starts it anew.
     claimed_bytes: usize,
 }
 
