@@ -187,7 +187,7 @@ pub(super) fn offer_http2_in_grpc_checks(cluster: &mut Cluster) {
     }
 }
 
-/// Whether the cluster has TLS, and no TLS socket lists protocols. A check's list applies to all sockets, so it would replace theirs.
+/// Whether a TLS socket lists no protocols. A check's list applies to all sockets, so the others must list none or only `h2`.
 fn has_tls_without_alpn(cluster: &Cluster) -> bool {
     let matched = cluster
         .transport_socket_matches
@@ -198,14 +198,11 @@ fn has_tls_without_alpn(cluster: &Cluster) -> bool {
         .iter()
         .chain(matched)
         .filter_map(config_behind_header);
-    let mut contexts = configs
+    let lists: Vec<_> = configs
         .filter_map(|config| config.unpack::<UpstreamTlsContext>().ok())
-        .peekable();
-    contexts.peek().is_some()
-        && contexts.all(|tls| {
-            tls.common_tls_context
-                .is_none_or(|common| common.alpn_protocols.is_empty())
-        })
+        .map(|tls| tls.common_tls_context.unwrap_or_default().alpn_protocols)
+        .collect();
+    lists.iter().any(Vec::is_empty) && lists.iter().flatten().all(|protocol| protocol == "h2")
 }
 
 fn offering(protocol: &str) -> TlsOptions {
@@ -257,6 +254,7 @@ mod tests {
         let tls = upstream_tls("web.example", "ca");
         for (matched, offered) in [
             (tls.clone(), Some(offering("h2"))),
+            (tls.clone().with_alpn(["h2"]), Some(offering("h2"))),
             (tls.clone().with_alpn(["mesh-h2"]), None),
         ] {
             let mut cluster = eds_cluster("web").with_tls(&tls);
