@@ -208,7 +208,8 @@ impl DomainOwners {
 
         let mut findings = Vec::new();
         for domain in domains {
-            // An owner had the domain in the served snapshot. Duplicates among owners are already served, so they only warn.
+            // An owner had the domain in the served snapshot. Duplicates among owners are already served, so they only warn,
+            // unless `vhds` is new.
             let (owners, newcomers): (Vec<_>, Vec<_>) = self
                 .claimants(domain)
                 .partition(|claimant| had_domain(claimant, domain));

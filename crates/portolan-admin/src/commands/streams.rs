@@ -12,7 +12,7 @@ use crate::groups::group_of;
 use crate::reply::Problem;
 
 impl CommandContext {
-    /// Plans `end-delays` or `resend-nacked`. The action only reaches the nodes that the plan has counted.
+    /// Plans `end-delays` or `resend-nacked`. The action only reaches the node ids that the plan has counted.
     pub(super) fn plan_for_streams(
         &self,
         command: Command,

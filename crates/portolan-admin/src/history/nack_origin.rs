@@ -123,6 +123,7 @@ impl History {
         // A rollback replaces all types, so its target must not have a NACK of another type either. Only steering records those.
         let accepted = self.last_ran(rows, oldest, NackedRows::AreSkipped);
         // A rollback also reaches the nodes that do not NACK, and must not take the later edits from them that they have ACKed.
+        // Newer rows than the assigned one belong to a rollout, which any rollback ends.
         let has_later_ack = rows[assigned..oldest].iter().any(|row| row.entry.has_ack());
         let accepted = accepted.map(|ran| rows[ran].entry).filter(|ran| {
             // A node that has connected since may have NACKed that row itself. For an older one, a NACK there has ended.

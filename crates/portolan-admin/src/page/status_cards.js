@@ -214,7 +214,7 @@ const firstOf = (items, show, total = items.length) => [
 ];
 
 /**
- * One card for each NACK that the server has traced, and one for the other NACKing nodes.
+ * One card for each NACK that the server has traced, and one for the untraced nodes with another message.
  * @param {Group} group
  * @param {FleetNode[]} nodes The NACKing ones.
  */

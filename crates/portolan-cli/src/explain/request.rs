@@ -167,7 +167,7 @@ fn code_of(step: &Value) -> Option<&str> {
 }
 
 /// A line for each step. The earlier routes that the request does not take are a `near_miss` if their path matches, and else
-/// `skipped`. Without `shows_all`, one line counts those beyond [`MAX_SKIPPED`].
+/// `skipped`. Without `shows_all`, a list of more than [`MAX_SKIPPED`] shows only near misses, and one line counts the rest.
 fn describe(explanation: &Value, shows_all: bool) -> String {
     let steps = list(explanation, "steps");
     let count = |code: &str| {

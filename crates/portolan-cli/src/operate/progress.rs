@@ -44,7 +44,7 @@ impl Watch<'_> {
         loop {
             sleep(INTERVAL).await;
             let answer = remote.read::<ProgressJson>(&path).await;
-            // A failed read counts as open work, so the wait goes on and never ends as a success.
+            // A failed read counts as open work, so it cannot end the wait as a success.
             let is_open = answer.as_ref().map_or(true, |progress| {
                 progress.waiting.count > 0
                     || progress.rolling_out.count > 0
@@ -91,7 +91,7 @@ impl Watch<'_> {
         })
     }
 
-    /// Prints the result. `is_open` is set if the time has run out, or the last read has failed.
+    /// Prints the result. `is_open` is set if the time has run out while work was open, or while reads failed.
     fn conclude(&self, progress: &ProgressJson, is_open: bool, now: SystemTime) -> Exit {
         let (verdict, exit) = match self.shortfall(progress, is_open) {
             Some(reason) => (reason, Exit::Bad),

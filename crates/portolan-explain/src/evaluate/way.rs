@@ -1,7 +1,7 @@
 //! The way of a connection, up to its last network filter.
 //!
-//! A *way* is the evaluation of one request, which `routing.rs`, `filters.rs` and `action.rs` continue. Each path calls `end`, forwards
-//! the request, or records a *doubt*: something that the evaluator cannot decide. A doubt makes the outcome `Unknown`, and the result of
+//! A *way* is the evaluation of one request, which `routing.rs`, `filters.rs` and `action.rs` continue. Each path sets an
+//! outcome, or records a *doubt*: something that the evaluator cannot decide. A doubt makes the outcome `Unknown`, and the result of
 //! the remaining steps becomes `Explanation::otherwise`. A surplus doubt only costs precision, but a missing one states a wrong outcome.
 
 use std::collections::BTreeSet;

@@ -4,7 +4,7 @@
 //! route with a route that it overlaps, can treat a request differently. For each such pair, the solver looks for a request.
 //!
 //! A surplus pair only costs steps. A pair may be dropped silently only with a proof that no request meets it. Otherwise it needs
-//! `leave_out`, which reports a gap.
+//! `leave_out`, which reports a gap. If only repeated headers reach it and it cannot open access, `minor_pairs` counts it instead.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
