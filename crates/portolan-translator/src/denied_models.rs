@@ -28,7 +28,7 @@ pub(crate) struct DeniedModels<G> {
     results: HashMap<G, (Option<Denial>, Revision)>,
     /// The newest revision in `results`. It becomes an earlier model if the next denial is another one.
     newest: Revision,
-    /// The revision with which the denial last changed.
+    /// The revision with which the denial last changed. A group whose last result is older only catches up, and adds no earlier model.
     changed_at: Revision,
     /// The last model before each such change.
     earlier: Vec<Revision>,
@@ -50,7 +50,7 @@ impl<G: GroupKey> DeniedModels<G> {
         }
     }
 
-    /// The earlier models, or `None` if there were too many.
+    /// The earlier models, or `None` if there were too many. A new group that would start from the kept model then gets no snapshot.
     pub(crate) fn earlier(&self) -> Option<&[Revision]> {
         (self.lost == Revision::NONE).then_some(&self.earlier)
     }
@@ -61,7 +61,7 @@ impl<G: GroupKey> DeniedModels<G> {
         earlier.is_some_and(|earlier| revision == self.newest || earlier.contains(&revision))
     }
 
-    /// Whether a group has received another version of this secret despite a denial.
+    /// Whether a group has received another version of this secret despite a denial. A new group then must not start with this one.
     pub(crate) fn has_replaced(&self, secret: &Resource) -> bool {
         let passed = self.secrets.get(secret.name());
         passed.is_some_and(|(version, _)| version != secret.version())

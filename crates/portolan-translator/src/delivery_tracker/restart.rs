@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Envoy's longest pause before a reconnect.
+/// Envoy's longest pause before a reconnect. The documentation of `WaitScope` and `Publisher::wait` states this time.
 const RECONNECT_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]

@@ -10,9 +10,10 @@ use portolan_core::Node;
 #[derive(Debug, Default)]
 pub(crate) struct StreamAcks {
     pub(crate) streams: Vec<StreamAnswer>,
-    /// Whether a group does not serve the edit, whatever its nodes have answered.
+    /// Whether a group does not serve the edit, whatever its nodes have answered. No verdict is then `Live` or `Unused`.
     pub(crate) lacks_edit: bool,
-    /// Whether all nodes of a group have disconnected, and one of them without the removal of the part.
+    /// Whether all nodes of a group have disconnected, and one of them without the removal of the part. `wait_for_part` then excuses no
+    /// client.
     pub(crate) has_deserted_group: bool,
     /// An upper limit of the pieces that the edit has changed in the snapshot of a group.
     pub(crate) published_pieces: usize,

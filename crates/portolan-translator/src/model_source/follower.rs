@@ -21,7 +21,7 @@ use crate::{BoxError, Problem, Publisher, hook_log};
 
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(2);
-/// An attempt that lasts this long resets the delay.
+/// An attempt that lasts this long resets the delay. The documentation of `ModelSource::watch` states these three times.
 const STABLE: Duration = Duration::from_secs(10);
 
 /// The task that follows a [`ModelSource`]. Dropping the last clone ends the task, and logs the source at the INFO level.

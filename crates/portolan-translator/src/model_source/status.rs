@@ -9,7 +9,8 @@ use tokio::time::Instant;
 
 use crate::{Cause, Names, PastDenial};
 
-/// The lag from which a source without an error counts as silent.
+/// The lag from which a source without an error counts as silent. `Polled` confirms twice in this time, and `Cause::SourceSilent` states
+/// it.
 pub(super) const MAX_LAG: Duration = Duration::from_mins(1);
 
 /// The bytes of a reason that precedes the causes of frozen resources. A problem keeps 1,024 characters.

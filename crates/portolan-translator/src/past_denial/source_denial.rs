@@ -15,7 +15,7 @@ use portolan_core::{Name, References, Resource, ResourceSet, Snapshot, TypeUrl};
 use super::{PassingChanges, PastDenial, Shrinking};
 use crate::Proposal;
 
-/// How often the source's checks may reject single resources of a selection.
+/// How often the source's checks may reject single resources of a selection. After that, nothing passes.
 const MAX_ROUNDS: usize = 4;
 
 /// The number of withheld names in a report.

@@ -8,7 +8,7 @@ use crate::tracked::{Assembly, Tracking};
 use crate::{Outcome, PublishReport, Revision};
 
 impl<M: Send + Sync + 'static, G: GroupKey> Running<M, G> {
-    /// Limits the changes to the groups that have read a changed key.
+    /// Limits the changes to the groups that have read a changed key. A surplus group costs one job; a missing one stays outdated.
     pub(super) fn track(&mut self, revision: Revision, changes: &mut PendingChanges<G>) {
         let (Some(tracking), Some(model)) = (&self.parts.stages.tracking, &self.model) else {
             return;

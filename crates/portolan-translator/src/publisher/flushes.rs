@@ -37,6 +37,7 @@ impl<G: GroupKey> Flushes<G> {
 
     /// Records call `number` of `flush`, and the groups that were behind at the time of the call.
     pub(crate) fn called(&mut self, number: u64, behind: VecDeque<(G, Revision)>) {
+        // Replacing `later` loses no call: its caller waits for any number from its own upwards, and so only returns later.
         let slot = match self.next {
             None => &mut self.next,
             Some(_) => &mut self.later,

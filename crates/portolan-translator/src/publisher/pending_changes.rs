@@ -9,7 +9,8 @@ use crate::debounce::Lane;
 use crate::translator::AnyDetail;
 use crate::{Change, DeletionId, Revision};
 
-/// The newest revision of each kind of change.
+/// The newest revision of each kind of change. The schedule never resets one: it compares each with the revision that a group has published
+/// or attempted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Revisions {
     /// The newest change of any kind.
@@ -73,7 +74,7 @@ pub(crate) struct Detail {
 /// Its size is bounded: changes without details only update revisions, and the number of details is limited.
 #[derive(Debug)]
 pub(crate) struct PendingChanges<G> {
-    /// The newest change of each lane.
+    /// The newest change of each lane. It only starts the debounce; `all_groups` and `by_group` decide which groups are translated.
     pub(crate) lanes: [Revision; Lane::ALL.len()],
     /// Whether a caller awaits one of the changes.
     pub(crate) is_awaited: bool,

@@ -2,6 +2,15 @@
 //!
 //! A settlement needs all resources of a publication, and so never comes while neighbours keep changing. The status of a part needs
 //! only its own resources and their referrers.
+//!
+//! An *answer* is an ACK or a NACK. `StreamState::reply` first handles the NACKs that can concern a result, and an ACKed snapshot of
+//! steering that has the results. In the remaining cases, it replies `Acked` if all of these hold:
+//!
+//! - For each result, `covers` is true. If the stream has settled on the result, it suffices that `has_open_request` is false.
+//! - For each referrer, `has_followed` is true, unless the stream has settled on it or no type or resource is behind.
+//! - For each snapshot that steering has sent instead of the model, `has_lost` is false.
+//!
+//! Otherwise it replies `Pending`. That is the safe error: it only delays a status, while a false `Acked` can end a verdict as live.
 
 use portolan_core::internal::{Checkpoint, ClientProgress, SubstituteTurn, TypeProgress};
 use portolan_core::well_known::{CLUSTER, SECRET};
@@ -50,9 +59,11 @@ pub(super) fn covers(progress: &ClientProgress, output: &PartOutput<'_>) -> bool
     if progress.is_stalled || !reaches(progress.model_turn, output.since) {
         return false;
     }
-    // A client that has just started requests its routes only after it has answered its clusters. Until then, the routes are not
-    // open. A type without any ACK therefore counts only when no type is open.
+    // An open type has an unsent or unanswered change, or an expected request. That includes a *foreign* type, which another part of a
+    // `MuxCache` serves: a wait ignores such a type, but its responses can make the client request the resources of this result.
     let has_open_type = progress.types.iter().any(|of_type| of_type.is_open);
+    // A client that has just started requests its routes only after it has answered its clusters. Until then, the routes are not open. A
+    // type without any ACK therefore counts only when no type is open.
     let is_answered = |share: Share<'_>| {
         let has_acked = progress.of_type(share.url).is_some_and(|of| of.has_acked);
         (has_acked || !has_open_type) && reaches(share.answered(progress), share.since)
@@ -60,7 +71,8 @@ pub(super) fn covers(progress: &ClientProgress, output: &PartOutput<'_>) -> bool
     if !shares(output).all(is_answered) {
         return false;
     }
-    // Without places, the value can be in each resource of its consumers.
+    // Without places, the value can be in each resource of its consumers. Here any open type keeps the result pending, even if the client
+    // has ACKed each consumer's type. On a busy stream, such a result can therefore stay pending until a settlement.
     let mut consumers = of_types(progress, output.consumers).flat_map(checkpoints);
     output.places.is_some() || (!has_open_type && consumers.all(|turn| reaches(turn, output.since)))
 }

@@ -76,6 +76,6 @@ pub(crate) struct Culprit {
     pub(crate) member: Option<Name>,
     /// The last publication of which the node has the resource.
     pub(crate) after: Option<Generation>,
-    /// Whether all publications of the window were known.
+    /// Whether all publications of the window were known. The stream then keeps this culprit while the NACK lasts, and never asks again.
     pub(crate) is_final: bool,
 }

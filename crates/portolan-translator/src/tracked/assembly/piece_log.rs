@@ -16,6 +16,7 @@ use super::contents::entry;
 use crate::delivery_tracker::{Culprit, Window};
 use crate::tracked::Key;
 
+/// Beyond this, a NACK of older changes has a culprit only if its resource has a single piece. Otherwise the parts are withheld.
 const MAX_CHANGES: usize = 1024;
 
 /// A rollout and a quarantine give the nodes of a group only a few different snapshots.

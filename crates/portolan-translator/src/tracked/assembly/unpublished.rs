@@ -69,7 +69,7 @@ impl Unpublished {
         self.published_run.as_ref()
     }
 
-    /// Whether a publication has gone out without the result.
+    /// Whether a publication has gone out without the result. `blame` then keeps the part waiting, even if no held piece has changed since.
     pub(crate) fn was_held(&self) -> bool {
         self.was_held
     }

@@ -49,6 +49,7 @@ struct Newest {
     tables: Tables,
     index: Index,
     /// The parts of the runs that became outdated last, each with the newest revision at that time.
+    /// An ID may belong to another part by now. A surplus entry is harmless, because each group also checks the expiry of its own run.
     outdated: VecDeque<(u64, InstanceId)>,
     /// The newest revision of which `outdated` has lost an entry.
     forgotten: u64,
@@ -232,7 +233,7 @@ pub(crate) struct Function {
     pub(crate) call: Box<Call>,
     pub(crate) removals: Mutex<PartRemovals>,
     parts: Mutex<Map<Arc<str>, Weak<Instance>>>,
-    /// Whether one of its runs added endpoints, or such a function has read its value.
+    /// Whether one of its runs added endpoints, or such a function has read its value. It only selects the debounce, and is never cleared.
     affects_endpoints: AtomicBool,
 }
 
@@ -295,7 +296,7 @@ pub(crate) struct Instance {
     pub(crate) key: Arc<str>,
     latest: Mutex<Latest>,
     finished: Condvar,
-    /// The numbers of the assemblies that have a state for the part.
+    /// The numbers of the assemblies that have a state for the part. An edit queues these groups, and a status visits them.
     pub(crate) assemblies: Mutex<HashSet<u64, FastHasher>>,
 }
 

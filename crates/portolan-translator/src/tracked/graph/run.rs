@@ -40,13 +40,14 @@ pub(crate) struct Run {
 
     /// For a fallback that repeats the last good run of its part: the error of that part.
     pub(crate) fallback_cause: Option<Box<PartError>>,
-    /// Whether the run is a fallback that has returned the error of its part.
+    /// Whether the run is a fallback that has returned the error of its part. `inherited` then keeps the stored pieces of that part.
     pub(crate) lacks_last_good: bool,
     /// After a failure, the last good run if its objects still exist.
     pub(crate) last_good: Option<Arc<Self>>,
     /// After a failure, the last good run if a group that never had the part can safely take its resources.
     pub(crate) for_new_groups: Option<Arc<Self>>,
     /// Set when a group has published a snapshot that holds this run back: the run that the group has instead, if any.
+    /// In `hold_search`, a new group borrows the resources of that run. With `None`, its first snapshot may lack the held listener too.
     pub(crate) published_instead: OnceLock<Option<Arc<Self>>>,
     /// Set when a group has closed a host with this last good run. A group that starts later has no older rules to compare with.
     pub(crate) has_outdated_rules: AtomicBool,

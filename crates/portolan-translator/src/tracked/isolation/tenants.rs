@@ -1,4 +1,5 @@
 //! Finds the pieces that belong to one tenant. A mistake in such a piece holds no shared one.
+//! If the access rules in front of a stale piece change, `closing` closes a tenant's piece. Any other stale piece holds that change.
 
 use std::collections::BTreeSet;
 

@@ -19,7 +19,7 @@ use crate::delivery_tracker::stream_acks::{
 };
 use crate::tracked::PartState;
 
-/// The pause between two rounds starts with this time, and doubles.
+/// The pause between two rounds starts with this time, and doubles. The documentation of `Fleet::verdict` states these four times.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(200);
 
