@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{DecisionStore, MemoryStore, Record, Records, StoreError, StoreFuture};
 use crate::archive::Secrets;
+use crate::configuration::ConfigId;
 use crate::configuration::types::ConfigTypes;
 
 /// Can refuse records while it still accepts their parts.
@@ -73,4 +74,44 @@ async fn retries_of_a_failed_write_upload_the_configurations_once() {
     assert!(write(revision).await.unwrap());
     let second = parts().await;
     assert!(second.len() == 1 && second != first);
+}
+
+#[tokio::test]
+async fn a_record_that_is_too_large_leaves_no_parts() {
+    let store = MemoryStore::default();
+    let records = Records::new(Box::new(store.clone()), Secrets::Store);
+    let types = ConfigTypes::default();
+    let upload = records.encode(Vec::new(), Secrets::Store, &types).await;
+    let upload = upload.unwrap();
+    let mut record = Record::default();
+    record.decisions.denied.extend((0..100_000).map(ConfigId));
+    let written = records.write("edge", 0, &mut record, Some(&upload)).await;
+    assert!(written.unwrap_err().to_string().contains("1 MiB"));
+    assert_eq!(store.list("content/").await.unwrap().1, []);
+}
+
+#[tokio::test]
+async fn the_removal_of_secrets_deletes_the_parts_that_an_earlier_one_has_left() {
+    let store = MemoryStore::default();
+    let records = Records::new(Box::new(store.clone()), Secrets::Store);
+    let types = ConfigTypes::default();
+    let upload = records.encode(Vec::new(), Secrets::Omit, &types).await;
+    let upload = upload.unwrap();
+    let mut record = Record::default();
+    let written = records.write("edge", 0, &mut record, Some(&upload)).await;
+    assert!(written.unwrap());
+    let parts = async || store.list("content/").await.unwrap().1;
+    let remove_secrets = async || {
+        let (revision, record) = records.read("edge").await.unwrap();
+        let removal = records.remove_secrets("edge", revision, record.unwrap(), &types);
+        removal.await.unwrap();
+    };
+
+    let left = format!("{}-left", parts().await[0].0);
+    store.swap(&left, 0, Some(b"key".to_vec())).await.unwrap();
+    remove_secrets().await;
+    let clean = parts().await;
+    assert!(clean.len() == 1 && clean[0].0 != left, "{clean:?}");
+    remove_secrets().await;
+    assert_eq!(parts().await, clean);
 }
