@@ -19,6 +19,9 @@ pub(crate) struct Period {
 }
 
 /// How the nodes of this replica answered a configuration.
+///
+/// Rollouts and quarantines ask the streams instead. `has_ack` and `has_nack` only reach the admin interface, which uses them to choose
+/// the target of a rollback, to object to one, and to find the origin of a NACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AckSummary {
     pub(crate) config: ConfigId,

@@ -55,19 +55,19 @@ impl Archive {
     pub(super) fn start_answers(&mut self, model: ConfigId, has_nodes: bool) {
         let is_new = self.config(model).is_none();
         // The source can adopt the replacement of a quarantine, which the nodes already run.
-        let was_sent_instead = self
-            .answers
-            .iter()
-            .any(|known| known.sent_instead == Some(model));
-        let is_adopted = was_sent_instead && self.answers_to(model).is_none();
+        let all = self.answers.iter();
+        let replaced = Vec::from_iter(all.filter(|known| known.sent_instead == Some(model)));
+        let has_nack = replaced.iter().any(|known| known.is_nacked());
+        let has_ack = replaced.iter().any(|it| it.has_ack || !it.is_nacked());
+        let is_adopted = !replaced.is_empty() && self.answers_to(model).is_none();
         if !is_new && !is_adopted {
             return;
         }
         self.answers.retain(|known| known.config != model);
         self.answers.push(AckSummary {
             config: model,
-            has_ack: was_sent_instead,
-            has_nack: false,
+            has_ack,
+            has_nack,
             sent_instead: None,
             last_nacked: None,
             had_no_nodes: !has_nodes,
@@ -76,5 +76,26 @@ impl Archive {
 
     fn answers_to_mut(&mut self, config: ConfigId) -> Option<&mut AckSummary> {
         self.answers.iter_mut().find(|known| known.config == config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_adopted_replacement_keeps_its_nack() {
+        let whole = ConfigId(1);
+        let replacement = ConfigId(2);
+        for nacked in [whole, replacement] {
+            let mut archive = Archive::default();
+            archive.start_answers(whole, true);
+            archive.answers[0].sent_instead = Some(replacement);
+            archive.note_answer(whole, nacked, true);
+            archive.start_answers(replacement, true);
+            let adopted = archive.answers_to(replacement).unwrap();
+            assert_eq!(adopted.is_nacked(), nacked == replacement);
+            assert_eq!(adopted.has_ack, nacked == whole);
+        }
     }
 }
