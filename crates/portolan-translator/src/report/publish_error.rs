@@ -24,7 +24,7 @@ const MAX_LISTED: usize = 3;
 ///         Ok(_) => {}
 ///         Err(PublishError::NotPublished(reports)) => {
 ///             for (group, report) in reports.failed() {
-///                 eprintln!("{group} keeps its configuration: {}", report.outcome);
+///                 eprintln!("{group} lacks some or all changes (outcome: {})", report.outcome);
 ///             }
 ///         }
 ///         Err(error) => eprintln!("{error}"),
@@ -82,6 +82,7 @@ impl<G: GroupKey> fmt::Display for Failures<'_, G> {
         }
         match self.0.failed().count().saturating_sub(MAX_LISTED) {
             0 => Ok(()),
+            1 => f.write_str("; and for 1 more group"),
             more => write!(f, "; and for {more} more groups"),
         }
     }
@@ -120,6 +121,7 @@ mod tests {
             message(1),
             "not published for 0: translator failed: no backend 0"
         );
+        assert!(message(4).ends_with("; and for 1 more group"));
         let all = message(5);
         assert!(
             all.ends_with("; for 2: translator failed: no backend 2; and for 2 more groups"),

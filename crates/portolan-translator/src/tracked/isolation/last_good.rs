@@ -22,6 +22,7 @@ pub(crate) struct LastGoodPieces<'a> {
     /// The virtual hosts and filter chains that a part names. They can be closed.
     pub(crate) named: BTreeMap<Piece, LastGood<'a>>,
     /// The route configurations, discovered hosts and chains with inline routes in which the stale host is unknown or cannot be closed.
+    /// An entry holds the changes of the access rules in front of it, until the part is corrected.
     pub(crate) unnamed: BTreeMap<Piece, &'a PartError>,
 }
 
@@ -104,6 +105,7 @@ impl<'a> Search<'a, '_, '_> {
         for (_, name) in names.iter().filter(|(url, _)| *url == resource.type_url) {
             let member = resource.with_member(name);
             let [_, built] = self.change.contents(&member);
+            // A host can always be closed. A chain cannot if its listener has a `filter_chain_matcher` or uses UDP.
             if built.is_some() && self.change.can_close(&member) {
                 has_named_member = true;
                 self.found.named.entry(member).or_insert(last_good);
