@@ -5,6 +5,9 @@
 //! another change, like a new filter. A new timeout is a *detail* of the shift if it belongs to `/search`, and otherwise another change.
 //!
 //! The comparison follows the table of [`schema`] through both versions, and skips the parts with equal bytes.
+//!
+//! In doubt, set `has_other_change`. The engine then delays the update only briefly, because it may block requests. Without the flag,
+//! a new access rule could wait as long as a move waits for its cluster.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};

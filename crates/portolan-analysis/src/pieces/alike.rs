@@ -4,6 +4,9 @@
 //! of a request, so a changed piece affects everything below it. The exception is a virtual host that only changes the clusters
 //! and weights of some routes: its other routes get the same requests as before. Neither do the statistics and logs of a
 //! listener count.
+//!
+//! The engine stops delaying a unit that differs for a replaced backend. A surplus difference only sends an update before its clusters
+//! are active. A missed one lets the old routes reach the new backend without its protection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -43,7 +43,7 @@ impl<K, V> Default for Memo<K, V> {
     }
 }
 
-/// All inputs of the results.
+/// All inputs of the results. `Rules` is not among them, because only `Pieces::shared` shares results, and it has fixed rules.
 struct Inputs {
     /// The sets of both snapshots. Endpoints count too, because they can lead to an internal listener.
     sets: [Vec<(TypeUrl, ValueId)>; 2],

@@ -10,6 +10,9 @@
 //! | a filter, a mirror or a log | | *needed*, because a filter can admit all clients without its service |
 //!
 //! Only changed routes count as successors, because unrelated sites each have a route `/` for the domain `*`.
+//!
+//! The engine removes a *deleted* cluster after the grace period, unless a draining version needs it. A wrong *deleted* therefore fails
+//! requests on draining connections. A wrong *needed* lets these connections reach a deleted backend for the whole drain time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

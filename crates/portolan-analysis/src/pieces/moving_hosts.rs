@@ -3,6 +3,8 @@
 //! A host can do so if its [change](HostChange) is harmless to delay, and no request passes both the host and another change. Each
 //! request then meets one publication, although the route configuration is a *mix* of two. A discovered host is a resource of its
 //! own, so its mix is simply its old version.
+//!
+//! Keep the conditions a list of what is harmless. A forgotten case then costs a few requests, and never admits a client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

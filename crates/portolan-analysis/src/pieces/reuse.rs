@@ -2,6 +2,9 @@
 //!
 //! Say `/` moves away from the cluster `web`, and `/admin` takes that cluster over. The next endpoint of `web` may then be a pod of the
 //! admin service, although the cluster keeps its other endpoints. The old route for `/` must not reach that pod.
+//!
+//! The engine treats a reused assignment that gains an endpoint as a replaced backend, which can end the delay of its old routes.
+//! A surplus name can thus send an update before its clusters are active, and a missing one lets old routes reach the other service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -26,7 +26,7 @@ const BYTES_PER_ROUTE: usize = 96;
 /// The most references for which room is reserved in advance.
 const MAX_RESERVED: usize = 1024;
 
-/// Maximum depth of nested messages. Realistic configurations have about a third of it.
+/// Maximum depth of nested messages. The walk skips deeper references without an error. Realistic configurations have about a third of it.
 const MAX_DEPTH: usize = 64;
 
 /// The state while reading a message.
@@ -39,7 +39,8 @@ pub(crate) struct Walk<'a> {
     cluster_fields: Vec<ClusterField>,
     /// `None` if the caller only wants `found`.
     surroundings: Option<Surroundings<'a>>,
-    /// Whether a route may choose its cluster at run time.
+    /// Whether a route may choose its cluster at run time. A wrong `true` only costs time. After a wrong `false`, `alike.rs` misses that
+    /// the route can reach any replaced backend.
     may_choose_cluster: bool,
     /// Whether merging the results for single hosts can differ from one walk over all hosts. A malformed `Any` can have replaced the
     /// reference of an earlier host, and two spellings of one URL count as two references.

@@ -14,6 +14,7 @@ use portolan_files::Reader;
 use super::listing::{Entries, Entry};
 
 /// The number of listings in a row in which a file must change. A slow copy of a folder changes another file each time.
+/// Above `PATIENCE + 1` of `settling.rs`, the status would report the scope as stuck before the file is first read.
 const MIN_CHANGES: usize = 4;
 
 #[derive(Debug)]

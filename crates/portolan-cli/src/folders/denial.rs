@@ -24,7 +24,8 @@ pub(crate) struct Denial {
 }
 
 impl Group {
-    /// Follows each verdict. `shared` is `None` for the nodes without a folder.
+    /// Call it after each verdict. It moves the endpoints and secrets that pass into `last_served`, which the poller publishes for an
+    /// invalid group. `shared` is `None` for the nodes without a folder.
     pub(super) fn pass_denial(&mut self, shared: Option<&Files>, checker: &mut Checker) {
         self.denial = None;
         if self.verdict != GroupVerdict::Invalid {

@@ -16,7 +16,7 @@ type Key = (TypeUrl, Name);
 pub(super) struct Layer {
     /// The definitions of each name, ordered by place. The first one is in the snapshot.
     definitions: HashMap<Key, Vec<(Place, Resource)>>,
-    /// The names whose definitions differ.
+    /// The names whose definitions differ. Each makes the group invalid, or all groups if this is the shared layer.
     conflicts: BTreeSet<Key>,
     /// The names whose definitions have changed since the snapshot was built.
     changed: Vec<Key>,
@@ -42,6 +42,7 @@ impl Layer {
         }
     }
 
+    /// Removes the definitions by the file's path, so call it before `add` for the file's next content.
     pub(super) fn remove(&mut self, file: &Content) {
         for (place, resource) in file.resources() {
             if let Some(definitions) = self.definitions.get_mut(&key(resource)) {
@@ -52,7 +53,7 @@ impl Layer {
         }
     }
 
-    /// Applies the added and removed files to the snapshot.
+    /// Must follow `add` and `remove` before any query: until then the snapshot is outdated, and `conflicts` can panic.
     pub(super) fn commit(&mut self) {
         let mut changed = std::mem::take(&mut self.changed);
         if changed.is_empty() {

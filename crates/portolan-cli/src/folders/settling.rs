@@ -1,5 +1,7 @@
 //! Decides when files may be read. A file that is being written has only a part of its resources, and the files of one
 //! checkout may not fit together until all are there.
+//!
+//! The poller calls `observe` every 500 ms, reads the returned listing, lists again, and uses the files only if `take` succeeds.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,11 +19,11 @@ pub(crate) type Replaced = BTreeMap<PathBuf, Vec<u8>>;
 #[derive(Debug, Default)]
 pub(crate) struct Settling {
     previous: Listing,
-    /// The number of listings in a row with a change.
+    /// The number of listings in a row with a change in any scope. No scope is read while it is between 1 and `PATIENCE`.
     changes: usize,
-    /// The same for each scope that changed in the last listing, since it was last read.
+    /// The same for each scope that changed in the last listing, since it was last read. Above `PATIENCE`, the status reports it as stuck.
     changing: BTreeMap<Scope, usize>,
-    /// The last listing that was read.
+    /// The last listing that was read. A changing scope gets its entries from here, so that its files count as unchanged.
     taken: Listing,
     churning: BTreeMap<Scope, ChurningFile>,
     replaced: Replaced,

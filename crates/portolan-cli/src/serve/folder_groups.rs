@@ -21,7 +21,7 @@ use crate::folders::Folders;
 
 /// The number of folders in reserve. Those that vanished first leave first.
 const MAX_RESERVE: usize = 64;
-/// The retention of the history.
+/// Equals `RETENTION` in `portolan-steering`, the time for which a group keeps its history after its last node.
 const RESERVE_TIME: Duration = Duration::from_hours(24);
 
 pub(super) struct FolderGroups {
@@ -30,6 +30,7 @@ pub(super) struct FolderGroups {
     steering: Option<Steering>,
     /// The folders that exist, and the vanished ones that are still in use or in reserve.
     known: BTreeSet<String>,
+    /// The folders passed to `serve_group`, which the publish loop translates even without nodes. Only these can enter the reserve.
     registered: BTreeSet<String>,
     /// The groups without a folder that are registered because of their records.
     recorded: BTreeSet<String>,

@@ -165,6 +165,7 @@ impl Translated {
     }
 }
 
+// The deletion guard denies a change for which `forbids` is true, until `portolan confirm`. `next` is `None` for a deletion.
 impl Protection for Translated {
     fn forbids(&self, group: &dyn Any, published: &Resource, next: Option<&Resource>) -> bool {
         let selected = lock(&self.0);

@@ -20,7 +20,8 @@ use crate::print::complain;
 /// The maximum number of groups without a folder that get a warning. Clients choose these names.
 const MAX_UNMATCHED: usize = 1_000;
 
-/// The resources of each group.
+/// The resources of each group. The poller skips a model that `is_like` the published one, so compare a new field there if nodes
+/// must receive its changes.
 #[derive(Clone, Debug)]
 pub(super) struct Resources {
     pub(super) directory: PathBuf,

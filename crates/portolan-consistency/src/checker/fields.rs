@@ -33,6 +33,7 @@ impl Checker {
         // Each group must read these references, so the resource does not count as done.
         let reader = &*self.checks.references;
         let has_struct_references = self.struct_references.add(resource, reader);
+        // Each group with these checks skips a marked resource, so a resource with a mere warning must stay unmarked too.
         if violations.is_empty() && !has_struct_references {
             resource.set_valid_for(mark.number(audience));
         }

@@ -9,7 +9,8 @@ use portolan_core::internal::{FastHasher, lock};
 /// A full cache starts again, which costs one further reading of each virtual host that is still in use.
 const MAX_REMEMBERED: usize = 200_000;
 
-/// Summaries by the digest of their bytes. The cache keeps none of them alive.
+/// Summaries by the digest of their bytes. The cache keeps none of them alive. All groups with one `Checks` share it, so a summary
+/// may depend only on the `content` passed to `get` and on these checks, and never on another resource.
 #[derive(Debug, Default)]
 pub(crate) struct Cache<T> {
     /// `None` for an empty summary, which most clusters and virtual hosts have.

@@ -212,7 +212,8 @@ struct ImpactSearch<'a> {
     changed_names: OnceCell<ChangedNames>,
     /// Computed once, because each chain that the search leaves out needs the comparison of its whole listener.
     unchanged_listeners: OnceCell<HashMap<String, Resource>>,
-    /// The digests of the pairs of route configurations with their surroundings. Many chains can share one.
+    /// The digests of the pairs of route configurations with their surroundings. Many chains can share one. The search skips a known
+    /// digest without a gap, so the digest must cover each input that can change a request's outcome.
     compared: HashSet<u64>,
     /// The domains of the changed virtual hosts, by the digest of a pair of route configurations, the port and the normalization.
     changed_domains: HashMap<u64, DomainExamples>,
@@ -222,7 +223,7 @@ struct ImpactSearch<'a> {
     found: BTreeMap<RequestChangeKind, Vec<RequestChange>>,
     causes: Causes,
     edits: Edits,
-    /// The number of probes that have found a change, listed or not.
+    /// The number of probes that have found a change, listed or not. Callers report a gap for some edits if it has not risen meanwhile.
     differing_probes: usize,
     /// The number of pairs of routes that only a repeated header reaches, and that open nothing. Each new route for one more value
     /// of a header makes some, so they are a gap only if their virtual host shows no change.
@@ -232,7 +233,7 @@ struct ImpactSearch<'a> {
     /// The incidental changes wait until the end, because a better example can show their edits.
     incidental: Vec<RequestChange>,
     incidental_edits: HashSet<(u16, u64)>,
-    /// The resources behind the compared chains.
+    /// The resources behind the compared chains. `unread.rs` reports a gap for a changed one that is missing here.
     used: HashSet<(TypeUrl, Name)>,
     harmless_filters: RefCell<BTreeSet<String>>,
     omitted: usize,
@@ -374,6 +375,7 @@ impl ImpactSearch<'_> {
         self.found.get(&kind).map_or(0, Vec::len)
     }
 
+    /// With any gap, `portolan plan` cannot exit with success. A spent budget needs no call, because `finish` adds its gap.
     fn gap(&mut self, text: String) {
         if self.gaps.len() < MAX_GAPS {
             self.gaps.insert(text);

@@ -17,7 +17,7 @@ use crate::budget::Budget;
 use crate::model::rule::{Clause, Fit, RouteRule, Subject};
 use crate::model::table::RuleIndex;
 
-/// The bits of a mask.
+/// Each obstacle has one bit in the `u128` masks of `avoid`, so a higher limit needs a wider type.
 const MAX_OBSTACLES: usize = 128;
 const MAX_COMBINATIONS: usize = 4_096;
 /// The number of routes from which an index of their literals pays off.
@@ -54,7 +54,8 @@ pub(crate) struct Solver<'a> {
 
 pub(crate) enum Solution {
     Found(RequestSample),
-    /// With the positions of the routes that take the requests.
+    /// With the positions of the routes that take the requests. For `Purpose::Proof`, callers report a shadowed route or drop a pair of
+    /// routes without a gap, so in doubt return `Undecided`.
     Impossible(Vec<usize>),
     /// The search was not exhaustive, because of a limit or of a test that has no automaton.
     Undecided,

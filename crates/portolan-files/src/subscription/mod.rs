@@ -227,7 +227,8 @@ impl SubscriptionFiles {
         Ok(written)
     }
 
-    /// Encodes all files, so that an unsupported snapshot changes none.
+    /// Encodes all files, so that an unsupported snapshot changes none. It must not write, and it takes the previous state only from
+    /// the directory, so that the next call can continue an interrupted one.
     fn plan(
         &self,
         mut types: BTreeMap<TypeUrl, Resources>,

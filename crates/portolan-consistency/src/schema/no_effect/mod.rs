@@ -162,6 +162,7 @@ impl NoEffectSearch {
         outdated.insert(key);
     }
 
+    /// `clusters::are_alike` must compare each property of a cluster that `judge.rs` reads, or a verdict outlives an edit of it.
     fn follow_cluster(&self, change: &EntryChange, outdated: &mut BTreeSet<ResourceKey>) {
         let mut dependents = self
             .dependents

@@ -31,7 +31,7 @@ struct Cluster {
 #[derive(Debug)]
 struct Warming {
     cluster: Cluster,
-    /// When it began to wait for endpoints, if it does.
+    /// When it began to wait for endpoints, if it does. Until this is `None`, it requests no secrets and cannot become active.
     since: Option<Duration>,
     /// When its first health check ends, once that has started.
     checked_at: Option<Duration>,

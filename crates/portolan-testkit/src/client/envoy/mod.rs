@@ -398,6 +398,7 @@ impl Client for EnvoyClient {
         self.mux.poll()
     }
 
+    // `handle_timeout` must clear each due deadline, or else `Pair::advance` panics with a livelock.
     fn poll_timeout(&self) -> Option<Duration> {
         let clusters = self.clusters.deadline(self.fetch_timeout);
         let providers = self.providers.deadline(self.fetch_timeout);
