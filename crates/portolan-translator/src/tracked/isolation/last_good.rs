@@ -118,7 +118,9 @@ impl<'a> Search<'a, '_, '_> {
         if resource.type_url == LISTENER {
             for (chain, hosts) in container.inline_hosts.iter() {
                 let is_inline = |(url, name): &Key| *url == ROUTE && hosts.contains(name.as_str());
-                if names.is_empty() || names.iter().any(is_inline) {
+                let is_chain =
+                    |(url, name): &Key| *url == LISTENER && chain.member.as_ref() == Some(name);
+                if names.is_empty() || names.iter().any(|key| is_inline(key) || is_chain(key)) {
                     unnamed.entry(chain.clone()).or_insert(last_good.cause);
                 }
             }

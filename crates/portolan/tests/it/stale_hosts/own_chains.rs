@@ -190,3 +190,37 @@ async fn only_the_chain_without_its_certificate_is_left_out_so_the_challenge_is_
         assert!(error.message().contains("not-issued"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_stale_host_in_a_named_chain_that_cannot_be_closed_holds_a_new_rule() {
+    use portolan::types::envoy::extensions::filters::network::http_connection_manager::v3::http_connection_manager::RouteSpecifier;
+
+    const WITH_ROUTES: Part<FilterChain> = Part::new("with routes", |domain, model, _| {
+        model.name_filter_chain(domain);
+        let routes = build::route_configuration(domain, [model.include_last_good(SITE, domain)?]);
+        let mut manager = build::http_connection_manager(domain);
+        manager.route_specifier = Some(RouteSpecifier::RouteConfig(routes));
+        manager.xff_num_trusted_hops = model.get(SHARED, "").unwrap().chains.len() as u32;
+        Ok(build::http_filter_chain(&manager).with_name(domain))
+    });
+    let translator = Tracked::new(|_: &String, model: &Reader, out: &mut SnapshotBuilder| {
+        let chain = model.include_value(WITH_ROUTES, "a.test")?;
+        let mut listener = build::listener("ingress", address(), [chain]);
+        listener.filter_chain_matcher = Some(Default::default());
+        out.add(&listener)?;
+        Ok(())
+    });
+    let gateway = Gateway::of(translator, &[GROUP]);
+    for mistake in [None, Some(Mistake::Fails)] {
+        let edit = |model: &mut Tables| {
+            edit_shared(model, |shared| shared.has_unnamed_hosts = true);
+            set_mistake(model, "a.test", mistake);
+        };
+        gateway.edit(edit).await.unwrap();
+    }
+
+    let before = gateway.snapshot(GROUP);
+    let one_hop = |model: &mut Tables| set_blocked(model, []);
+    gateway.edit(one_hop).await.unwrap_err();
+    assert!(gateway.snapshot(GROUP).same_content(&before));
+}
