@@ -63,6 +63,13 @@ impl FalseAcks {
         self.sent.drain(..self.sent.len().saturating_sub(self.max));
     }
 
+    /// Whether the client has NACKed another version of this resource.
+    pub(crate) fn is_correction(&self, resource: &Resource) -> bool {
+        let nacks = self.nacks.iter().chain(&self.ended);
+        let mut nacked = nacks.filter_map(|nack| nack.get(resource.name()));
+        nacked.any(|member| member.version != *resource.version())
+    }
+
     /// Takes the NACKed resources of which a response has a newer version. Call it for an ACK, before [`acked`](Self::acked).
     pub(crate) fn take_corrected(
         &mut self,

@@ -64,13 +64,15 @@ impl Client {
         if !subscription.covers(resource) {
             return false;
         }
-        if *state.url() == CLUSTER {
-            // Only the first version of a cluster is an arrival.
-            let is_unsent = !state.delivered.holds_name(name, subscription);
-            return is_unsent || self.unaccepted_clusters.contains(name);
+        let is_on_its_way = !state.delivered.holds(resource, subscription)
+            || state.in_flight.awaits_name(name, None);
+        if let Some(false_acks) = &state.nacked.false_acks {
+            return is_on_its_way && false_acks.is_correction(resource);
         }
-        let is_unsent = !state.delivered.holds(resource, subscription);
-        state.nacked.false_acks.is_some() && (is_unsent || state.in_flight.awaits_name(name, None))
+        // Only the first version of a cluster that the client accepts is an arrival.
+        let unaccepted = &self.unaccepted_clusters;
+        let is_new = unaccepted.contains(name) || !state.delivered.holds_name(name, subscription);
+        *state.url() == CLUSTER && is_new && (is_on_its_way || unaccepted.has_unsent_parts)
     }
 
     /// Notes the new and changed resources of a response from `set`. Must run before they count as delivered.
@@ -158,6 +160,11 @@ impl Client {
 }
 
 impl TypeState {
+    /// Whether the client's answer to this type can be an [`Arrival`].
+    pub(crate) fn has_arrivals(&self) -> bool {
+        *self.url() == CLUSTER || self.nacked.false_acks.is_some()
+    }
+
     pub(crate) fn repair<'a>(&mut self, names: impl IntoIterator<Item = &'a Name>) {
         for name in names {
             self.replies.add(name.clone(), ReplyReason::Repair);

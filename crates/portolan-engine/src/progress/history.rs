@@ -10,10 +10,10 @@ use portolan_core::internal::{
     Checkpoint, ClientProgress, Delays, DeliveryRecord, Origin, Substitute, SubstituteTurn,
     TypeNack, TypeProgress, ViewKey, WaitingHosts,
 };
-use portolan_core::well_known::{CLUSTER, ROUTE, SECRET, VIRTUAL_HOST};
-use portolan_core::{Generation, Name, Resource, TypeUrl};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE, SECRET, VIRTUAL_HOST};
+use portolan_core::{Generation, Name, Resource, Snapshot, TypeUrl};
 
-use super::nacks::{awaits_repair, update_nacked, update_rejected};
+use super::nacks::{update_nacked, update_rejected};
 use super::sent_turns::{SentTurn, SentTurns};
 use super::turn::{EndedTurn, Step};
 use crate::client::{Client, Reopened, TypeState};
@@ -95,7 +95,6 @@ impl History {
             let has_new_nack = state.is_some_and(|state| state.activity.new_nack().is_some());
             if !of_type.is_foreign {
                 progress.has_own_nack |= has_new_nack;
-                of_type.awaits_repair = state.is_some_and(|state| awaits_repair(state, &step));
                 // This comes first, because a new NACK needs the last turn that the client answered before it.
                 has_setback |= update_nacked(of_type, &step) || has_new_nack;
             }
@@ -244,10 +243,22 @@ fn note_substitute(progress: &mut ClientProgress, step: &Step<'_>) {
     // While responses are in flight, the last ACKed snapshot still counts.
     substitute.is_acked &= step.turn.nacked.is_none();
     let turns = &mut substitute.turns;
-    turns.pop_if(|last| last.snapshot.same_content(&newest.snapshot));
+    // Endpoints follow the model during a rollback, so their changes take nothing from a client, and must not fill the list. The first
+    // snapshot stays as it is, because `is_acked` describes it.
+    let is_first = turns.len() == 1;
+    turns.pop_if(|last| {
+        if is_first {
+            return last.snapshot.same_content(&newest.snapshot);
+        }
+        last.snapshot
+            .all_changed_sets(&newest.snapshot, |url, one, other| {
+                *url == ENDPOINT || one.same_content(other)
+            })
+    });
     if turns.len() == MAX_SUBSTITUTES {
-        // The first stays, because `is_acked` describes it.
+        // The forgotten snapshot can have lacked any resource, so its successor must excuse none.
         turns.remove(1);
+        turns[1].snapshot = Snapshot::empty();
     }
     turns.push(newest);
 }

@@ -9,7 +9,8 @@ use portolan_core::internal::nack_text::NackText;
 use portolan_core::internal::{
     Blame, DeliveryRecord, NackedResource, RejectedVersion, TypeProgress, WaitingHosts,
 };
-use portolan_core::{Facts, Name, RejectedResource, TypeUrl};
+use portolan_core::well_known::CLUSTER;
+use portolan_core::{Name, Reference, RejectedResource, TypeUrl};
 
 use super::turn::Step;
 use crate::client::TypeState;
@@ -41,18 +42,51 @@ pub(super) fn update_rejected(progress: &mut TypeProgress, step: &Step<'_>) -> b
     !earlier.iter().all(is_unchanged)
 }
 
-/// Whether a rejected resource of a type uses one whose arrival will cause its re-send, see `client/repairs.rs`.
-pub(super) fn awaits_repair(state: &TypeState, step: &Step<'_>) -> bool {
+/// The rejected resources of a type that an expected arrival will re-send, see `client/repairs.rs`. Their NACK does not count yet.
+fn awaiting_repair(url: &TypeUrl, step: &Step<'_>) -> BTreeSet<Name> {
     let client = step.turn.client;
     let permitted = step.turn.permitted;
-    let listed = listed_of(step.record, state.url());
-    let resources =
-        listed.filter_map(|listed| permitted.lookup(state.url(), &listed.name).present());
-    let facts = resources.map(|resource| resource.facts(client.stream.config.references()));
-    facts.flat_map(Facts::references).any(|reference| {
-        let is_on_its_way =
-            step.is_open(reference.target()) && client.will_arrive(reference, permitted);
-        is_on_its_way || state.has_correction(reference)
+    let state = client.state(url);
+    // A client skips a repeated secret or extension configuration, so these get no repair.
+    let Some(state) = state.filter(|state| state.nacked.false_acks.is_none()) else {
+        return BTreeSet::new();
+    };
+    // A shared resource can have thousands of references, which most turns need not read.
+    let may_arrive = |target: &TypeUrl| {
+        let is_expected = step.is_open(target) || state.nacked.corrections.is_some();
+        target != url && is_expected && client.state(target).is_some_and(TypeState::has_arrivals)
+    };
+    let mut users = BTreeSet::new();
+    for listed in listed_of(step.record, url).filter(|listed| listed.blame != Blame::Applied) {
+        let Some(resource) = permitted.lookup(url, &listed.name).present() else {
+            continue;
+        };
+        let is_repairing = |reference: &Reference| {
+            // Envoy names the cluster that it lacks. A cluster can warm for long, and must not hide a NACK for another mistake.
+            let may_be_cause = *reference.target() != CLUSTER
+                || listed
+                    .message
+                    .as_ref()
+                    .is_none_or(|text| mentions(text, reference.name()));
+            may_arrive(reference.target())
+                && may_be_cause
+                && (client.will_arrive(reference, permitted) || state.has_correction(reference))
+        };
+        let facts = resource.facts(client.stream.config.references());
+        if facts.targets().any(may_arrive) && facts.references().iter().any(is_repairing) {
+            users.insert(listed.name.clone());
+        }
+    }
+    let mut neighbours = state.nacked.batches.batches_of(users.iter());
+    users.append(&mut neighbours);
+    users
+}
+
+/// Whether a message has a name, other than as a part of a longer word.
+fn mentions(message: &str, name: &str) -> bool {
+    message.match_indices(name).any(|(at, _)| {
+        !message[..at].ends_with(char::is_alphanumeric)
+            && !message[at + name.len()..].starts_with(char::is_alphanumeric)
     })
 }
 
@@ -102,9 +136,11 @@ pub(super) fn update_nacked(progress: &mut TypeProgress, step: &Step<'_>) -> boo
     }
     progress.nacked.append(&mut earlier);
 
+    let to_repair = awaiting_repair(&url, step);
+    progress.awaits_repair = !to_repair.is_empty();
     // The record no longer lists a resource whose repair is in flight, so the mark lasts while its type is open.
-    for nacked in progress.nacked.values_mut() {
-        nacked.may_be_retried = progress.awaits_repair || (nacked.may_be_retried && is_open);
+    for (name, nacked) in &mut progress.nacked {
+        nacked.may_be_retried = to_repair.contains(name) || (nacked.may_be_retried && is_open);
     }
     has_new_nack
 }

@@ -6,7 +6,7 @@ use core::iter::successors;
 use portolan_core::internal::{
     Blame, Checkpoint, ForeignTypes, NackedResource, TypeProgress, ViewKey, WaitingHost,
 };
-use portolan_core::well_known::{CLUSTER, ROUTE};
+use portolan_core::well_known::{CLUSTER, ENDPOINT, ROUTE};
 use portolan_core::{
     Generation, Name, Publication, RejectedResource, Resource, ResourceTypes, Snapshot, View,
 };
@@ -310,6 +310,27 @@ fn the_first_and_the_newest_substitutes_are_kept_with_their_last_turns() {
         bed.turn_without_model(5, open(answered()));
     }
     let turns = &bed.progress[0].substitute.as_ref().unwrap().turns;
+    let has_routes = |at: usize| turns[at].snapshot.lookup(&ROUTE, "x").present().is_some();
+    assert_eq!(
+        [0, 1, 2].map(has_routes),
+        [true, false, true],
+        "one stands for the forgotten ones"
+    );
     let turns = Vec::from_iter(turns.iter().map(|of| of.turn));
     assert_eq!(turns, [2, 28, 30, 32, 34, 36, 38, 40]);
+}
+
+#[test]
+fn changes_of_endpoints_do_not_fill_the_list_of_substitutes() {
+    let mut bed = Bed::new();
+    for revision in 0..20 {
+        let mut snapshot = Snapshot::builder();
+        snapshot
+            .insert(Resource::builder(ENDPOINT, "e", vec![revision]))
+            .unwrap();
+        bed.snapshot = snapshot.build();
+        bed.turn_without_model(5, open(answered()));
+    }
+    let turns = &bed.progress[0].substitute.as_ref().unwrap().turns;
+    assert_eq!(Vec::from_iter(turns.iter().map(|of| of.turn)), [1, 20]);
 }

@@ -92,6 +92,25 @@ async fn the_correction_of_a_secret_does_not_get_the_nack_of_its_listener() {
     assert!(wait.await.unwrap().unwrap().is_accepted());
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_rotation_of_a_valid_secret_does_not_hide_the_nack_of_its_listener() {
+    let plane = start(&["first", "shop"]).await;
+    let mut client = envoy(&plane, &["first", "shop", "shared"]).await;
+    put(&plane, "shared", 0).await;
+    let listeners = next_of(&mut client, &LISTENER).await;
+    client.nack(&listeners, "port in use");
+    ack_all(&mut client).await;
+
+    put(&plane, "shop", 2).await;
+    let _unanswered = next_of(&mut client, &SECRET).await;
+    let wait = plane
+        .publisher()
+        .wait(WaitScope::all(), Duration::from_secs(1));
+    let report = wait.await.unwrap();
+    let outcome = report.nodes().next().unwrap().2.to_string();
+    assert!(outcome.ends_with("port in use"), "{outcome}");
+}
+
 /// The draining chain of the deleted host keeps the rejected secret, so Envoy NACKs a listener that arrives before the new one.
 #[tokio::test(start_paused = true)]
 async fn a_listener_that_is_nacked_for_its_old_secret_has_no_verdict_until_its_retry() {

@@ -325,7 +325,7 @@ async fn a_wait_for_the_cluster_that_a_nacked_listener_lacks_includes_the_repair
         model.tcp = Some("late");
         let mut lacking = publish(&plane, model.clone(), WaitScope::all()).await;
         let listeners = client.next().await.unwrap();
-        client.nack(&listeners, "unknown cluster");
+        client.nack(&listeners, "route: unknown cluster 'late'");
         assert!(outcome(&mut lacking).await.starts_with("NACKed"));
 
         model.clusters.insert("late".into(), 0);
@@ -379,4 +379,19 @@ async fn the_status_behind_a_mux_has_an_answer_before_a_removal_in_the_numbers_o
     let stream = &node.streams()[0];
     let answers = [stream.group_settlement(), stream.group_answer()];
     assert_eq!(answers.map(|of| of.unwrap().generation().get()), [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warming_cluster_does_not_hide_the_nack_of_its_user_for_another_mistake() {
+    let builder = ControlPlane::builder(NodeCluster::default(), translate);
+    let plane = builder.with_publish_loop(|of| of.without_checks()).start();
+    let mut client = connect(&plane).await;
+    let mut model = site("old", 0);
+    model.tcp = Some("late");
+    publish(&plane, model.clone(), WaitScope::all()).await;
+    let listeners = client.next().await.unwrap();
+    model.clusters.insert("late".into(), 0);
+    let mut wait = publish(&plane, model, WaitScope::all()).await;
+    client.nack(&listeners, "invalid template");
+    assert!(outcome(&mut wait).await.ends_with("invalid template"));
 }

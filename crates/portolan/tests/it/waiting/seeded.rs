@@ -250,12 +250,17 @@ impl<Q: Request<Response: Response>> History<Q> {
             return;
         }
         let mut valid = revisions.clone();
+        let mut error = None;
         valid.retain(|name, revision| {
             let cluster = self.late_cluster(name, *revision);
-            cluster.is_none_or(|cluster| self.acked.contains_key(cluster))
+            let Some(unknown) = cluster.filter(|cluster| !self.acked.contains_key(*cluster)) else {
+                return true;
+            };
+            error = Some(format!("route: unknown cluster '{unknown}'"));
+            false
         });
-        if valid != revisions {
-            self.client.nack(&response, "unknown cluster");
+        if let Some(error) = error {
+            self.client.nack(&response, &error);
             self.dropped.extend(valid);
             return;
         }
