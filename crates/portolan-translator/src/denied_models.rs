@@ -8,7 +8,11 @@
 //! | 2 | is denied | closes a path |
 //! | 3 | is denied for another reason | is denied for that reason too |
 //!
-//! A new pod of `b` must not start from model 1, in which the path is open. So the loop keeps model 2 as an *earlier* model.
+//! A new pod of `b` must not start from model 1, in which the path is open. The loop keeps model 2 as an *earlier* model.
+//!
+//! A new group must not start with something that it would have replaced had it been running. `stages/new_group.rs` translates each
+//! earlier model for it, but publishes none. If one would have changed its configuration or a kept secret, the group gets no snapshot.
+//! A surplus earlier model can thus only make a group wait, but a missing one can give it an outdated configuration.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -30,7 +34,8 @@ pub(crate) struct DeniedModels<G> {
     newest: Revision,
     /// The revision with which the denial last changed. A group whose last result is older only catches up, and adds no earlier model.
     changed_at: Revision,
-    /// The last model before each such change.
+    /// The last model before each such change. A new group needs the denial of an existing one, and the loop assumes that its cause
+    /// reached both in the same model. The model before that is the last that the new group could accept, and has the earlier edits.
     earlier: Vec<Revision>,
     /// The newest model for which `earlier` had no room.
     lost: Revision,
@@ -81,6 +86,8 @@ impl<G: GroupKey> DeniedModels<G> {
             return;
         }
         self.changed_at = revision;
+        // This group can have skipped models, so the newest denied one is closer to the change, unless another group has already
+        // reported `revision` or a later one. If the loop has dropped the model of `former_revision`, new groups get no snapshot.
         let last_before = if newest_before < revision {
             newest_before
         } else {

@@ -43,7 +43,12 @@ impl History {
         listing
     }
 
-    /// The entries in their order, and between them the earlier changes to the same configurations.
+    /// The entries in their order, and between them the earlier changes to the same configurations. `changes` is oldest first.
+    ///
+    /// `entries` starts with the local model, even if this replica lags and others are newer. The earlier local models follow, by their
+    /// last change, newest first. Steering inserts those of other replicas by the shared history, and appends the served one if it is
+    /// missing. `since` is therefore not monotonic. `replaced_entry`, `base.rs` and `nack_origin.rs` take a later row for an earlier
+    /// event, so another order changes the differences and the change that is blamed for a NACK.
     pub(super) fn rows(&self) -> Vec<Row<'_>> {
         let mut rows = Vec::new();
         let mut unlisted = &self.changes[..];

@@ -46,7 +46,11 @@ struct Queued {
     visited: Option<Slot>,
 }
 
-/// The next step of the queue.
+/// The next step of the queue. The caller repeats `visit`, and wakes each outdated stream before it releases the lock.
+///
+/// After `Done`, or after `Everything` once no sleeping stream is outdated, it must call `pop` under the same lock. An earlier `pop` is a
+/// false ACK, and a further `visit` after `Done` restarts the entry. The first `visit` of an entry clears `is_queued`, because the entry
+/// never returns to a slot. Only `pop` clears `has_everything`.
 #[derive(Debug)]
 pub(super) enum Visit {
     /// A stream is outdated unless it has loaded this publication.
@@ -115,7 +119,8 @@ impl Subscribers {
         }
     }
 
-    /// Queues all streams.
+    /// Queues all streams. A running pass needs no second entry: it has no cursor, and each step compares the sleeping streams with
+    /// `StreamTable::everything`, which the caller has raised. The pass therefore returns to the streams that it has already woken.
     pub(super) fn change_everything(&mut self, before: Option<&Arc<Publication>>) {
         if !std::mem::replace(&mut self.has_everything, true) {
             self.queue.push_back(Queued {

@@ -133,7 +133,12 @@ impl History {
     }
 }
 
-/// `state` is `None` if the client has not requested the type.
+/// `state` is `None` if the client has not requested the type. The order of the phases keeps an ACK from counting for unsent work:
+///
+/// 1. Ended delays, replaced NACKs and subscriptions lower `open_since`, also in `sent`, so that older responses do not complete them.
+/// 2. This turn joins `sent`. It is not reopened, because it covers that work if it has sent everything. A new NACK is then looked up.
+/// 3. The answered turns leave `sent` and raise `open_since`. `advance` derives `answered` and `behind` from those that are complete.
+/// 4. New requests lower `answered` and `behind`. This comes last, because `advance` would raise them by answers to older responses.
 fn update_type(
     progress: &mut TypeProgress,
     sent: &mut SentTurns,
@@ -346,7 +351,8 @@ fn advance(progress: &mut TypeProgress, completed: &[Checkpoint], step: &Step<'_
         // A resource that was delayed or newly requested is in an unanswered response, so it stays behind the rest of its type.
         for name in progress.behind.keys() {
             let mut last = progress.answered_resource(name);
-            // A mix counts as delayed throughout, so `acked` does not show which response first had its other hosts.
+            // The other hosts of a mix first go out in the response after the whole delay has become a mix. No delay ends then, so
+            // nothing reopens `sent`, and `acked` can be an older response. These hosts stay behind while the type is open and mixed.
             if !record.is_mixed(url, name) {
                 last = last.max(acked);
             }

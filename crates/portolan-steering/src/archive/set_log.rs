@@ -21,6 +21,12 @@ pub(super) struct SetLog {
 }
 
 /// The set at one position of a log.
+///
+/// The encoder finds a position by the type and the id of a set, and writes a set with an unknown id again. All users of a position must
+/// therefore share this value, and a set without names must have the id of `ResourceSet::empty()`, which a restored snapshot has for it.
+/// Sets that differ in `omitted` need distinct ids, or the encoder merges them. They get them because `read` creates new pending entries.
+/// Other ids are free: `replay` repeats one after a difference without effect, and `last_set` does not. Each position uses only one of
+/// the two functions, so they need only agree in content.
 pub(super) struct RestoredSet {
     pub(super) url: TypeUrl,
     pub(super) set: OnDemand<ResourceSet>,
