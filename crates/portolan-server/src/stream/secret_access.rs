@@ -7,20 +7,24 @@
 //! A client that resumes with its secrets needs no response with them. It is refused too, so that the problem shows when the server is
 //! deployed, and not at the next rotation of a certificate.
 //!
+//! An Envoy is refused even before its first response, if its listeners or clusters need a secret. It would otherwise apply a part of
+//! a change, such as a listener whose new certificate never arrives. The user agent may be forged, because this only protects traffic.
+//!
 //! The stream ends instead of omitting the resource. In SotW, an omitted listener or cluster would be deleted.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use portolan_core::internal::{NodeReads, is_confidential};
+use portolan_core::internal::{NodeReads, ValueId, is_confidential};
 use portolan_core::well_known::{
     CLUSTER, EXTENSION_CONFIG, FILTER_CHAIN, LISTENER, ROUTE, SCOPED_ROUTE, SECRET, VIRTUAL_HOST,
 };
 use portolan_core::{
-    Node, ReportedVersions, Resource, Snapshot, StreamError, SubscriptionChange, TypeUrl,
+    Node, References, ReportedVersions, Resource, ResourceSet, Snapshot, StreamError,
+    SubscriptionChange, TypeUrl,
 };
 use portolan_engine::internal::Response;
 use tokio::time::timeout;
@@ -87,12 +91,54 @@ impl SecretAccess {
     }
 }
 
-/// Finds a secret among the resources with which a client without access resumes.
+/// Finds a secret among the resources with which a client without access resumes, or that it will request.
 #[derive(Debug, Default)]
 pub(super) struct ResumedSecrets {
     /// One element for each of [`TYPES_WITH_SECRETS`].
     types: [RefCell<ResumedType>; TYPES_WITH_SECRETS.len()],
+    /// `None` for other clients than Envoy.
+    needed: Option<NeededSecrets>,
     found: RefCell<Option<Resource>>,
+}
+
+/// Finds a secret in Envoy's listeners and clusters, or in a resource that they refer to.
+#[derive(Debug)]
+struct NeededSecrets {
+    references: Arc<dyn References>,
+    /// Whether the stream subscribes to all listeners or clusters. Either counts for both, because the other request may follow later.
+    has_wildcard: bool,
+    /// The sets of secrets, listeners and clusters at the last search.
+    searched: Cell<Option<[Option<ValueId>; 3]>>,
+}
+
+impl NeededSecrets {
+    fn find<'a>(&self, snapshot: &'a Snapshot) -> Option<&'a Resource> {
+        if !self.has_wildcard {
+            return None;
+        }
+        let sets = [&SECRET, &LISTENER, &CLUSTER].map(|url| snapshot.set(url));
+        let ids = sets.map(|set| set.map(ResourceSet::id));
+        let [mut secrets, listeners, clusters] =
+            sets.map(|set| set.into_iter().flat_map(ResourceSet::iter));
+        // The search reads all listeners and clusters, so a stream repeats it only in a group with a confidential `Secret`. If a later
+        // change has an inline secret, its own response is refused.
+        if let Some(searched) = self.searched.replace(Some(ids))
+            && (searched == ids || !secrets.any(is_confidential))
+        {
+            return None;
+        }
+        for user in listeners.chain(clusters) {
+            let references = user.facts(&*self.references).references().iter();
+            let mut used = references
+                .filter(|reference| TYPES_WITH_SECRETS.contains(reference.target()))
+                .filter_map(|used| snapshot.lookup(used.target(), used.name()).present())
+                .chain([user]);
+            if let Some(secret) = used.find(|resource| is_confidential(resource)) {
+                return Some(secret);
+            }
+        }
+        None
+    }
 }
 
 /// The resources of one type that were not yet looked up.
@@ -107,7 +153,20 @@ struct ResumedType {
 
 impl ResumedSecrets {
     pub(super) fn of(stream: &OpenStream) -> Option<Box<Self>> {
-        (!stream.has_secret_access()).then(Box::default)
+        if stream.has_secret_access() {
+            return None;
+        }
+        let node = stream.info.node();
+        let is_envoy = node.is_some_and(|node| node.user_agent_name() == "envoy");
+        let needed = is_envoy.then(|| NeededSecrets {
+            references: stream.server.session.shared_references(),
+            has_wildcard: false,
+            searched: Cell::default(),
+        });
+        Some(Box::new(Self {
+            needed,
+            ..Self::default()
+        }))
     }
 
     pub(super) fn note_request(&mut self, type_url: &str, versions: ReportedVersions<'_>) {
@@ -128,6 +187,10 @@ impl ResumedSecrets {
     }
 
     pub(super) fn note_subscription(&mut self, change: &SubscriptionChange<'_>) {
+        if let Some(needed) = &mut self.needed {
+            needed.has_wildcard |=
+                change.wildcard && [&LISTENER, &CLUSTER].contains(&change.type_url);
+        }
         if let Some(resumed) = self.of_type(change.type_url.as_str())
             && resumed.awaits_subscription == Some(true)
         {
@@ -145,6 +208,13 @@ impl ResumedSecrets {
     }
 
     pub(super) fn look_up(&self, snapshot: &Snapshot) {
+        if let Some(secret) = self
+            .needed
+            .as_ref()
+            .and_then(|needed| needed.find(snapshot))
+        {
+            self.found.replace(Some(secret.clone()));
+        }
         for (url, resumed) in TYPES_WITH_SECRETS.iter().zip(&self.types) {
             let mut resumed = resumed.borrow_mut();
             for name in take(&mut resumed.names) {

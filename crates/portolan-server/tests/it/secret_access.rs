@@ -6,12 +6,17 @@ use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use portolan_core::well_known::{CLUSTER, EXTENSION_CONFIG, LISTENER, ROUTE, SECRET, VIRTUAL_HOST};
-use portolan_core::{Peer, Resource, TypeUrl};
+use portolan_core::{Peer, Resource, Snapshot, TypeUrl};
 use portolan_server::{AdmitAll, XdsServer};
-use portolan_types::envoy::config::core::v3::{DataSource, data_source::Specifier};
+use portolan_types::envoy::config::cluster::v3::Cluster;
+use portolan_types::envoy::config::core::v3::{
+    ConfigSource, DataSource, TransportSocket, config_source::ConfigSourceSpecifier,
+    data_source::Specifier, transport_socket::ConfigType,
+};
 use portolan_types::envoy::extensions::transport_sockets::tls::v3::{
-    CertificateValidationContext, DownstreamTlsContext, GenericSecret, Secret, TlsCertificate,
-    TlsSessionTicketKeys, downstream_tls_context::SessionTicketKeysType, secret::Type,
+    CertificateValidationContext, CommonTlsContext, DownstreamTlsContext, GenericSecret,
+    SdsSecretConfig, Secret, TlsCertificate, TlsSessionTicketKeys, UpstreamTlsContext,
+    downstream_tls_context::SessionTicketKeysType, secret::Type,
 };
 use portolan_types::envoy::service::discovery::v3::{DeltaDiscoveryRequest, DiscoveryRequest};
 use portolan_types::prost_types::Any;
@@ -160,6 +165,84 @@ async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
         [1],
         "the last turn can have a NACK, so the source gets it"
     );
+}
+
+/// A cluster whose client certificate is the secret `a`.
+fn cluster_with_certificate() -> Vec<u8> {
+    let certificate = SdsSecretConfig {
+        name: "a".to_owned(),
+        sds_config: Some(ConfigSource {
+            config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())),
+            ..ConfigSource::default()
+        }),
+    };
+    let tls = UpstreamTlsContext {
+        common_tls_context: Some(CommonTlsContext {
+            tls_certificate_sds_secret_configs: vec![certificate],
+            ..CommonTlsContext::default()
+        }),
+        ..UpstreamTlsContext::default()
+    };
+    let socket = TransportSocket {
+        name: "tls".to_owned(),
+        config_type: Some(ConfigType::TypedConfig(portolan_types::Any::pack(&tls))),
+    };
+    let cluster = Cluster {
+        name: "a".to_owned(),
+        transport_socket: Some(socket),
+        ..Cluster::default()
+    };
+    cluster.encode_to_vec()
+}
+
+fn cluster_and_secret(cluster: &[u8], secret: &[u8]) -> Snapshot {
+    let mut builder = Snapshot::builder();
+    for (type_url, body) in [(CLUSTER, cluster), (SECRET, secret)] {
+        builder
+            .insert(Resource::builder(type_url, "a", body.to_vec()))
+            .unwrap();
+    }
+    builder.build()
+}
+
+fn clusters_for(agent: &str) -> DiscoveryRequest {
+    let mut request = clusters("n");
+    request.node.as_mut().unwrap().user_agent_name = agent.to_owned();
+    request
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remote_envoy_receives_nothing_if_it_would_need_a_secret() {
+    let authority = secret(Type::ValidationContext(Default::default()));
+    let user = cluster_with_certificate();
+    for (agent, cluster, secret, expected) in [
+        ("envoy", &user[..], generic_secret(), false),
+        ("envoy", &user[..], authority, true),
+        ("envoy", &b""[..], generic_secret(), true),
+        ("script", &user[..], generic_secret(), true),
+    ] {
+        let source = TestSource::default();
+        source.publish_snapshot(cluster_and_secret(cluster, &secret));
+        let client = open_from(&server(&source), SOTW, REMOTE).await;
+        client.send(&clusters_for(agent));
+        assert_eq!(is_served(client).await, expected, "{agent} {cluster:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remote_envoy_does_not_receive_a_cluster_that_gains_a_secret() {
+    let source = source_with(&CLUSTER, b"");
+    let xds = server(&source);
+    let mut client = open_from(&xds, SOTW, REMOTE).await;
+    client.send(&clusters_for("envoy"));
+    let response = client.response().await;
+    client.ack(&response);
+    client.assert_quiet().await;
+
+    let cluster = cluster_with_certificate();
+    source.publish_snapshot(cluster_and_secret(&cluster, &generic_secret()));
+    assert!(!is_served(client).await);
+    assert!(reasons(&xds)[0].starts_with(r#"Secret "a" has a private key"#));
 }
 
 #[tokio::test(start_paused = true)]
