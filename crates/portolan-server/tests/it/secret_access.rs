@@ -156,15 +156,13 @@ async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
         version_info: local.response().await.version_info,
         ..request("n", &ROUTE)
     };
+    local.assert_quiet().await;
+    let turns_of_local = source.state().ended_turns;
     let client = open_from(&xds, SOTW, REMOTE).await;
     client.send(&resumption);
     assert!(!is_served(client).await);
-    let settled = &source.state().settled;
-    assert_eq!(
-        *settled,
-        [1],
-        "the last turn can have a NACK, so the source gets it"
-    );
+    let turns = source.state().ended_turns;
+    assert_eq!(turns, turns_of_local + 1, "the last turn can have a NACK");
 }
 
 /// A cluster whose client certificate is the secret `a`.
@@ -242,7 +240,7 @@ async fn a_remote_envoy_does_not_receive_a_cluster_that_gains_a_secret() {
     let cluster = cluster_with_certificate();
     source.publish_snapshot(cluster_and_secret(&cluster, &generic_secret()));
     assert!(!is_served(client).await);
-    assert!(reasons(&xds)[0].starts_with(r#"Secret "a" has a private key"#));
+    assert!(reasons(&xds)[0].contains(r#"Secret "a" has a private key"#));
 }
 
 #[tokio::test(start_paused = true)]

@@ -26,6 +26,7 @@ pub(crate) struct State {
     pub(crate) handover: Option<bool>,
     /// The events that views received, in order.
     pub(crate) events: Vec<String>,
+    pub(crate) ended_turns: usize,
     /// The generation of each settled turn, in order.
     pub(crate) settled: Vec<u64>,
     /// The server whose status the views read when they settle, as a publisher does at the end of its wait.
@@ -167,6 +168,7 @@ impl View for TestView {
     }
 
     fn turn_ended(&self, turn: &TurnEnd<'_>) {
+        self.source.state().ended_turns += 1;
         for (_, error) in turn.record.iter().flat_map(|record| &record.last_errors) {
             self.source.state().events.push(format!("nacked {error}"));
         }
