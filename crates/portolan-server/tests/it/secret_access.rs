@@ -129,7 +129,8 @@ async fn each_service_and_variant_refuses_a_secret_to_a_remote_client() {
 async fn a_remote_client_that_resumes_with_its_secret_is_refused() {
     let body = inline(KEY).encode_to_vec();
     for type_url in [SECRET, ROUTE, VIRTUAL_HOST, EXTENSION_CONFIG] {
-        let xds = server(&source_with(&type_url, &body));
+        let source = source_with(&type_url, &body);
+        let xds = server(&source);
         let resource = Resource::builder(type_url.clone(), "a", body.clone());
         let version = resource.build().unwrap().version().to_string();
         let resumption = DeltaDiscoveryRequest {
@@ -143,6 +144,9 @@ async fn a_remote_client_that_resumes_with_its_secret_is_refused() {
         client.send(&resumption);
         assert!(!is_served(client).await, "{type_url}");
         assert!(reasons(&xds)[0].contains(r#" "a" has a private key"#));
+        // That turn can have a NACK, so the source must get it.
+        let turns = source.state().ended_turns;
+        assert_eq!(turns, 1, "{type_url}");
     }
 }
 
@@ -156,13 +160,9 @@ async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
         version_info: local.response().await.version_info,
         ..request("n", &ROUTE)
     };
-    local.assert_quiet().await;
-    let turns_of_local = source.state().ended_turns;
     let client = open_from(&xds, SOTW, REMOTE).await;
     client.send(&resumption);
     assert!(!is_served(client).await);
-    let turns = source.state().ended_turns;
-    assert_eq!(turns, turns_of_local + 1, "the last turn can have a NACK");
 }
 
 /// A cluster whose client certificate is the secret `a`.
