@@ -7,7 +7,7 @@
 //! A client that resumes with its secrets needs no response with them. It is refused too, so that the problem shows when the server is
 //! deployed, and not at the next rotation of a certificate.
 //!
-//! An Envoy is refused even before its first response, if its listeners or clusters need a secret. It would otherwise apply a part of
+//! An Envoy on ADS is refused even before its listeners and clusters, if one of them needs a secret. It would otherwise apply a part of
 //! a change, such as a listener whose new certificate never arrives. The user agent may be forged, because this only protects traffic.
 //!
 //! The stream ends instead of omitting the resource. In SotW, an omitted listener or cluster would be deleted.
@@ -26,7 +26,7 @@ use portolan_core::{
     Node, References, ReportedVersions, Resource, ResourceSet, Snapshot, StreamError,
     SubscriptionChange, TypeUrl,
 };
-use portolan_engine::internal::Response;
+use portolan_engine::internal::{Response, Scope};
 use tokio::time::timeout;
 
 use super::state::{Call, OpenStream};
@@ -35,8 +35,8 @@ use crate::peer::{is_authenticated, is_local};
 use crate::shared::Shared;
 use crate::text::cut;
 
-/// The time between a refusal and the end of the stream. Envoy resets its back-off at each response, and has usually had some on this
-/// stream. It would therefore reconnect immediately, and download its clusters several times per second.
+/// The time between a refusal and the end of the stream. Envoy resets its back-off at each response, and may have had some on this
+/// stream. It would then reconnect immediately, and download its clusters several times per second.
 const CLOSE_DELAY: Duration = Duration::from_secs(5);
 
 /// The status message is cut at its end, which has the remedy.
@@ -53,6 +53,9 @@ static TYPES_WITH_SECRETS: [TypeUrl; 8] = [
     VIRTUAL_HOST,
     EXTENSION_CONFIG,
 ];
+
+/// The secrets, and then the types that can refer to one.
+static SEARCHED_TYPES: [TypeUrl; 5] = [SECRET, LISTENER, CLUSTER, FILTER_CHAIN, EXTENSION_CONFIG];
 
 const ANONYMOUS: &str = "the client is neither local nor authenticated; set an `Admission`, or require client certificates and group by `PeerIdentity`; on a trusted network, call `with_admission(AdmitAll)`, or pass --trust-clients to `portolan serve`";
 
@@ -96,7 +99,7 @@ impl SecretAccess {
 pub(super) struct ResumedSecrets {
     /// One element for each of [`TYPES_WITH_SECRETS`].
     types: [RefCell<ResumedType>; TYPES_WITH_SECRETS.len()],
-    /// `None` for other clients than Envoy.
+    /// Only for an Envoy on ADS. If only some of a client's separate streams were refused, that would itself split a change.
     needed: Option<NeededSecrets>,
     found: RefCell<Option<Resource>>,
 }
@@ -107,8 +110,8 @@ struct NeededSecrets {
     references: Arc<dyn References>,
     /// Whether the stream subscribes to all listeners or clusters. Either counts for both, because the other request may follow later.
     has_wildcard: bool,
-    /// The sets of secrets, listeners and clusters at the last search.
-    searched: Cell<Option<[Option<ValueId>; 3]>>,
+    /// The sets of [`SEARCHED_TYPES`] at the last search.
+    searched: Cell<Option<[Option<ValueId>; SEARCHED_TYPES.len()]>>,
 }
 
 impl NeededSecrets {
@@ -116,21 +119,23 @@ impl NeededSecrets {
         if !self.has_wildcard {
             return None;
         }
-        let sets = [&SECRET, &LISTENER, &CLUSTER].map(|url| snapshot.set(url));
+        let sets = SEARCHED_TYPES.each_ref().map(|url| snapshot.set(url));
         let ids = sets.map(|set| set.map(ResourceSet::id));
-        let [mut secrets, listeners, clusters] =
-            sets.map(|set| set.into_iter().flat_map(ResourceSet::iter));
-        // The search reads all listeners and clusters, so a stream repeats it only in a group with a confidential `Secret`. If a later
-        // change has an inline secret, its own response is refused.
+        let [mut secrets, users @ ..] = sets.map(|set| set.into_iter().flat_map(ResourceSet::iter));
+        // The search reads all users, so a stream repeats it only in a group with a confidential `Secret`. If a later change has an
+        // inline secret, its own response is refused.
         if let Some(searched) = self.searched.replace(Some(ids))
             && (searched == ids || !secrets.any(is_confidential))
         {
             return None;
         }
-        for user in listeners.chain(clusters) {
+        for user in users.into_iter().flatten().filter(|user| !user.on_demand()) {
             let references = user.facts(&*self.references).references().iter();
+            // A separate stream can lead to another server, or to a port with access.
             let mut used = references
-                .filter(|reference| TYPES_WITH_SECRETS.contains(reference.target()))
+                .filter(|used| {
+                    !used.is_on_own_stream() && TYPES_WITH_SECRETS.contains(used.target())
+                })
                 .filter_map(|used| snapshot.lookup(used.target(), used.name()).present())
                 .chain([user]);
             if let Some(secret) = used.find(|resource| is_confidential(resource)) {
@@ -152,13 +157,14 @@ struct ResumedType {
 }
 
 impl ResumedSecrets {
-    pub(super) fn of(stream: &OpenStream) -> Option<Box<Self>> {
+    pub(super) fn of(stream: &OpenStream, scope: &Scope) -> Option<Box<Self>> {
         if stream.has_secret_access() {
             return None;
         }
         let node = stream.info.node();
         let is_envoy = node.is_some_and(|node| node.user_agent_name() == "envoy");
-        let needed = is_envoy.then(|| NeededSecrets {
+        let is_aggregated = matches!(scope, Scope::Aggregated);
+        let needed = (is_envoy && is_aggregated).then(|| NeededSecrets {
             references: stream.server.session.shared_references(),
             has_wildcard: false,
             searched: Cell::default(),

@@ -166,11 +166,11 @@ async fn a_remote_sotw_client_that_resumes_without_a_response_is_refused() {
 }
 
 /// A cluster whose client certificate is the secret `a`.
-fn cluster_with_certificate() -> Vec<u8> {
+fn cluster_with_certificate(source: ConfigSourceSpecifier) -> Vec<u8> {
     let certificate = SdsSecretConfig {
         name: "a".to_owned(),
         sds_config: Some(ConfigSource {
-            config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())),
+            config_source_specifier: Some(source),
             ..ConfigSource::default()
         }),
     };
@@ -212,18 +212,34 @@ fn clusters_for(agent: &str) -> DiscoveryRequest {
 #[tokio::test(start_paused = true)]
 async fn a_remote_envoy_receives_nothing_if_it_would_need_a_secret() {
     let authority = secret(Type::ValidationContext(Default::default()));
-    let user = cluster_with_certificate();
-    for (agent, cluster, secret, expected) in [
-        ("envoy", &user[..], generic_secret(), false),
-        ("envoy", &user[..], authority, true),
-        ("envoy", &b""[..], generic_secret(), true),
-        ("script", &user[..], generic_secret(), true),
+    let user = cluster_with_certificate(ConfigSourceSpecifier::Ads(Default::default()));
+    let separate = ConfigSourceSpecifier::ApiConfigSource(Default::default());
+    let separate = cluster_with_certificate(separate);
+    let key = generic_secret();
+    let cds = "/envoy.service.cluster.v3.ClusterDiscoveryService/StreamClusters";
+    for (case, path, agent, cluster, secret, expected) in [
+        ("SotW", SOTW, "envoy", &user[..], &key, false),
+        ("delta", DELTA, "envoy", &user[..], &key, false),
+        ("public", SOTW, "envoy", &user[..], &authority, true),
+        ("unused", SOTW, "envoy", &b""[..], &key, true),
+        ("separate SDS", SOTW, "envoy", &separate[..], &key, true),
+        ("separate CDS", cds, "envoy", &user[..], &key, true),
+        ("no Envoy", SOTW, "script", &user[..], &key, true),
     ] {
         let source = TestSource::default();
-        source.publish_snapshot(cluster_and_secret(cluster, &secret));
-        let client = open_from(&server(&source), SOTW, REMOTE).await;
-        client.send(&clusters_for(agent));
-        assert_eq!(is_served(client).await, expected, "{agent} {cluster:?}");
+        source.publish_snapshot(cluster_and_secret(cluster, secret));
+        let client = open_from(&server(&source), path, REMOTE).await;
+        let request = clusters_for(agent);
+        if path == DELTA {
+            client.send(&DeltaDiscoveryRequest {
+                node: request.node,
+                type_url: request.type_url,
+                ..DeltaDiscoveryRequest::default()
+            });
+        } else {
+            client.send(&request);
+        }
+        assert_eq!(is_served(client).await, expected, "{case}");
     }
 }
 
@@ -237,7 +253,7 @@ async fn a_remote_envoy_does_not_receive_a_cluster_that_gains_a_secret() {
     client.ack(&response);
     client.assert_quiet().await;
 
-    let cluster = cluster_with_certificate();
+    let cluster = cluster_with_certificate(ConfigSourceSpecifier::Ads(Default::default()));
     source.publish_snapshot(cluster_and_secret(&cluster, &generic_secret()));
     assert!(!is_served(client).await);
     assert!(reasons(&xds)[0].contains(r#"Secret "a" has a private key"#));

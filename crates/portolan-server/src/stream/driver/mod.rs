@@ -126,8 +126,8 @@ impl<'a> Driver<'a> {
         // resources. The session must know them before it reads the first request.
         let (registration, unacked) = server.unacked.open(node.id(), &scope);
         session.restore_unacked(unacked);
-        let mut view =
-            WatchedView::new(opened.view, server.announcer.notices()).checking_reports(stream);
+        let mut view = WatchedView::new(opened.view, server.announcer.notices())
+            .checking_reports(stream, &scope);
         let again = server.config.admission_per_request;
         let epoch = server.epoch;
         let variant = method.variant();
