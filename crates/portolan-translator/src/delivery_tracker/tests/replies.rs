@@ -121,13 +121,12 @@ fn invalid(first: u64, newest: u64, message: &str) -> NackedResource {
 
 /// The progress after the turn of a publication.
 fn client(number: u64, types: Vec<TypeProgress>) -> ClientProgress {
-    let client = ClientProgress {
+    ClientProgress {
         model_turn: Some(turn(number)),
         types,
         has_own_nack: true,
         ..ClientProgress::default()
-    };
-    client
+    }
 }
 
 /// The progress of a client that has answered a publication, and rejects the resource `x`.
