@@ -260,7 +260,7 @@ pub(crate) async fn get(
         let diagnoses = groups.origins.diagnoses();
         let own = diagnoses
             .iter()
-            .filter(|it| it.group.as_ref() == Some(&name));
+            .filter(|entry| entry.group.as_ref() == Some(&name));
         // The cache has no group without nodes, but that can have a history, or a problem in its source.
         let is_known = || {
             let steering = groups.origins.steering.as_ref();

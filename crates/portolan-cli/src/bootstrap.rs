@@ -169,7 +169,9 @@ fn for_envoy(args: BootstrapArgs) -> Result<String, Box<dyn Error>> {
     }
     let of_file = args.from.as_ref().map_or("", StaticConfig::group);
     let mut groups = [&*args.cluster, of_file].into_iter();
-    let group = groups.find(|it| !it.is_empty()).unwrap_or(DEFAULT_CLUSTER);
+    let group = groups
+        .find(|group| !group.is_empty())
+        .unwrap_or(DEFAULT_CLUSTER);
     let print = |bootstrap| -> Result<String, Box<dyn Error>> {
         Ok(to_yaml(&match &args.from {
             Some(file) => file.under(bootstrap)?,

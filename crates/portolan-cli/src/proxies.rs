@@ -46,7 +46,10 @@ impl Proxies {
         bootstrap: Option<Arc<Bootstrap>>,
         skipped_checks: Vec<SkippedCheck>,
     ) -> Self {
-        for own in bootstrap.iter().flat_map(|it| &it.static_resources) {
+        for own in bootstrap
+            .iter()
+            .flat_map(|bootstrap| &bootstrap.static_resources)
+        {
             let clusters = own.clusters.iter().map(|cluster| (CLUSTER, &cluster.name));
             let secrets = own.secrets.iter().map(|secret| (SECRET, &secret.name));
             for (url, name) in clusters.chain(secrets) {
@@ -99,18 +102,21 @@ impl Proxies {
             return name == SERVER;
         }
         self.own()
-            .is_some_and(|own| own.clusters.iter().any(|it| it.name == name))
+            .is_some_and(|own| own.clusters.iter().any(|cluster| cluster.name == name))
     }
 
     /// Whether the bootstrap has a listener of this name, so that Envoy ACKs a served one and ignores it.
     pub(crate) fn have_static_listener(&self, name: &str) -> bool {
         self.own()
-            .is_some_and(|own| own.listeners.iter().any(|it| it.name == name))
+            .is_some_and(|own| own.listeners.iter().any(|listener| listener.name == name))
     }
 
     /// The secret of this name in the bootstrap. Envoy uses it for each reference without `sds_config`.
     pub(crate) fn static_secret(&self, name: &str) -> Option<&Secret> {
-        self.own()?.secrets.iter().find(|it| it.name == name)
+        self.own()?
+            .secrets
+            .iter()
+            .find(|secret| secret.name == name)
     }
 
     /// The static resources of `--bootstrap`.

@@ -84,11 +84,15 @@ fn row(arg: &Arg) -> String {
         let value = arg.get_value_names().and_then(<[_]>::first);
         name.extend(value.map(ToString::to_string));
         let values = arg.get_possible_values();
-        let values = Vec::from_iter(values.iter().map(|it| format!("`{}`", it.get_name())));
+        let values = Vec::from_iter(values.iter().map(|value| format!("`{}`", value.get_name())));
         if !values.is_empty() {
             help += &format!(" One of {}.", values.join(", "));
         }
-        if let Some(default) = arg.get_default_values().first().filter(|it| !it.is_empty()) {
+        if let Some(default) = arg
+            .get_default_values()
+            .first()
+            .filter(|value| !value.is_empty())
+        {
             help += &format!(" Default: `{}`.", default.to_string_lossy());
         }
     }

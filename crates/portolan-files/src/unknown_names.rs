@@ -128,7 +128,7 @@ impl UnknownTypes {
             None if is_v2 => Some(format!(
                 "{name:?} is a type of the API v2, which Envoy no longer reads"
             )),
-            // A private extension has a package of its own.
+            // A private extension has its own package.
             None if !package.is_empty() && !schema.has_package(package) => None,
             None => Some(format!("unknown type {name:?}{}", newer_api_hint(origin))),
         };

@@ -68,7 +68,9 @@ fn problem(error: ConfirmError) -> Problem {
 impl CommandContext {
     pub(super) fn plan_confirmation(&self, arguments: &Arguments) -> Result<Plan, Problem> {
         let (Some(confirm), Some(status)) = (
-            self.commands.as_ref().and_then(|it| it.confirm.clone()),
+            self.commands
+                .as_ref()
+                .and_then(|commands| commands.confirm.clone()),
             &self.fleet.origins.publishing,
         ) else {
             let text = "the commands of this control plane have no publisher";

@@ -36,7 +36,9 @@ impl CommandContext {
             .status(&group)
             .ok_or_else(|| Problem::unknown_group(&group))?;
         let has_other_streams = history.streams_without(&[to]) > 0;
-        let has_same_end = status.rollback.is_some_and(|it| it.until == until);
+        let has_same_end = status
+            .rollback
+            .is_some_and(|rollback| rollback.until == until);
         if status.served == to && !has_other_streams && has_same_end {
             return Err(nothing_to_do(format!(
                 "{name} is already rolled back to {title}"

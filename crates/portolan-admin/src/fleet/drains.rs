@@ -123,8 +123,9 @@ impl Drains {
         if let Some(steering) = &origins.steering {
             let rollouts = diagnoses
                 .iter()
-                .filter(|it| it.kind == DiagnosisKind::Progress);
-            let mut rolling_out = BTreeSet::from_iter(rollouts.filter_map(|it| it.group.clone()));
+                .filter(|diagnosis| diagnosis.kind == DiagnosisKind::Progress);
+            let mut rolling_out =
+                BTreeSet::from_iter(rollouts.filter_map(|rollout| rollout.group.clone()));
             for (name, group) in groups.iter() {
                 // This rollout may have ended since the last call.
                 if group.rollout.is_some() {

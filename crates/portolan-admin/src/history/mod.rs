@@ -92,7 +92,7 @@ impl Histories {
         let published = store.and_then(|store| store.configurations(group));
         let published = published.unwrap_or_default();
         let steering = self.steering.as_ref();
-        let ack_statuses = steering.map_or_else(Vec::new, |it| it.ack_statuses(group));
+        let ack_statuses = steering.map_or_else(Vec::new, |steering| steering.ack_statuses(group));
         let placement = steering.and_then(|steering| steering.placement(group));
         // Steering has no status for a group without a model. The cache then provides the history.
         let steered = steering.and_then(|steering| {
@@ -104,14 +104,14 @@ impl Histories {
                 &published,
             ))
         });
-        let kept = steering.map_or_else(BTreeMap::new, |it| it.kept_configs(group));
+        let kept = steering.map_or_else(BTreeMap::new, |steering| steering.kept_configs(group));
         let changes = match steering {
             Some(steering) if steered.is_some() => steering.model_changes(group),
             _ => listing::published_changes(&published),
         };
         let history = History {
             changes,
-            periods: steering.map_or_else(Vec::new, |it| it.served_periods(group)),
+            periods: steering.map_or_else(Vec::new, |steering| steering.served_periods(group)),
             kept,
             name: group.to_owned(),
             ack_statuses,

@@ -33,14 +33,14 @@ pub(crate) struct Suspects {
 #[derive(Clone, Copy, Debug)]
 struct Suspect {
     place: Place,
-    /// Whether the client NACKed it in a response of its own. `queue_again` then never groups it with others.
+    /// Whether the client NACKed a response with only this resource. `queue_again` then never groups it with others.
     alone: bool,
     /// Whether it changed since it was sent. Its group is then sent as a change, and the delivery record lists it as unsent.
     changed: bool,
     evidence: Evidence,
 }
 
-/// What the client's answers show about a suspect. This only decides the blame in the delivery record, and changes no response.
+/// The evidence about a suspect from the client's ACKs and NACKs. This only decides the blame in the delivery record, and changes no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Evidence {
     /// The newest response with it was NACKed.

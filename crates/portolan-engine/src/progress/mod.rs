@@ -12,7 +12,7 @@
 //!
 //! | question | file |
 //! |---|---|
-//! | What does a turn change, and since when is a single resource behind? | `history.rs`, with its inputs in `turn.rs` |
+//! | How does a turn update the progress of each type and resource? | `history.rs`, with its inputs in `turn.rs` |
 //! | Which publication does an answer complete? | `sent_turns.rs` |
 //! | Which versions does a NACK concern? | `nacks.rs` |
 

@@ -101,7 +101,7 @@ impl Steering {
         let is_shared = |driver: &Arc<Driver>| {
             let group = driver.group();
             let mut suspects = group.decisions().quarantine.0.iter();
-            suspects.any(|it| it.shared.is_some())
+            suspects.any(|suspect| suspect.shared.is_some())
         };
         let view = self.groups.fleet.view();
         if view.quorums.is_empty() && !self.groups.all().iter().any(is_shared) {

@@ -98,7 +98,9 @@ impl Steering {
     #[must_use]
     pub fn planned_steps(&self) -> Vec<PlannedStep> {
         let plan = self.groups.settings.plan.iter();
-        plan.flat_map(|it| &it.steps).map(PlannedStep::of).collect()
+        plan.flat_map(|plan| &plan.steps)
+            .map(PlannedStep::of)
+            .collect()
     }
 
     /// The number of NACKing nodes that stops a rollout.

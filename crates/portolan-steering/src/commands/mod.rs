@@ -281,7 +281,7 @@ impl Steering {
         self.command(group, |state, _| {
             let mut holds = state.holds(group).into_iter();
             let suspects = &state.decisions().quarantine.0;
-            has_effect = suspects.iter().any(|it| it.is_restored)
+            has_effect = suspects.iter().any(|suspect| suspect.is_restored)
                 || holds.any(|it| matches!(it.cause, HoldCause::Quarantine | HoldCause::Probing));
             state.end_searches();
             // Another replica may be about to restore a retired suspect.
@@ -332,7 +332,10 @@ impl Steering {
             let to = group
                 .rollout_target()
                 .filter(|_| group.shares_rollout(&view))?;
-            let cohort = view.state.cohort_of(to).filter(|it| it.verdict.is_none());
+            let cohort = view
+                .state
+                .cohort_of(to)
+                .filter(|cohort| cohort.verdict.is_none());
             Some(cohort.map(|cohort| cohort.id))
         };
         if find()?.is_none() {

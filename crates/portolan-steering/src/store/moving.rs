@@ -38,7 +38,10 @@ pub(super) async fn move_decisions(disk: &Records, shared: &Records) -> Result<(
     let (fleet_revision, fleet) = disk.value::<FleetState>(STATE_KEY).await?;
     let fleet = fleet.map_err(StoreError::new)?;
     let mut fleet_to_replace = None;
-    let has_failed_cohort = fleet.cohorts.iter().any(|it| it.failure().is_some());
+    let has_failed_cohort = fleet
+        .cohorts
+        .iter()
+        .any(|cohort| cohort.failure().is_some());
     if fleet.rollback.is_some() || has_failed_cohort {
         let (revision, theirs) = shared.value::<FleetState>(STATE_KEY).await?;
         let theirs = theirs.map_err(StoreError::new)?;

@@ -58,7 +58,9 @@ impl Archive {
         let all = self.answers.iter();
         let replaced = Vec::from_iter(all.filter(|known| known.sent_instead == Some(model)));
         let has_nack = replaced.iter().any(|known| known.is_nacked());
-        let has_ack = replaced.iter().any(|it| it.has_ack || !it.is_nacked());
+        let has_ack = replaced
+            .iter()
+            .any(|summary| summary.has_ack || !summary.is_nacked());
         let is_adopted = !replaced.is_empty() && self.answers_to(model).is_none();
         if !is_new && !is_adopted {
             return;

@@ -220,7 +220,10 @@ impl Arrivals {
     fn start_needed_rollout(&mut self, state: &mut GroupState) {
         // The node may have left since, or a later claim may have shown that it has the model.
         let model = state.served().map(Kept::Config);
-        let is_other_kept = state.streams.iter().any(|it| keeps_other(it, model));
+        let is_other_kept = state
+            .streams
+            .iter()
+            .any(|stream| keeps_other(stream, model));
         if !is_other_kept {
             return;
         }

@@ -252,7 +252,9 @@ impl Follower {
         }
         let canaries = own_canaries(state, rollout);
         let mut outcomes = canaries.iter().map(|canary| &canary.outcome);
-        let has_nack = outcomes.clone().any(|it| matches!(it, Outcome::Nacked(_)));
+        let has_nack = outcomes
+            .clone()
+            .any(|outcome| matches!(outcome, Outcome::Nacked(_)));
         if !has_nack {
             // The NACKs are from other groups. They only count if this group has no canary that answers.
             if may_leave_cohort(state) {

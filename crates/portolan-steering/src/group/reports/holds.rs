@@ -239,7 +239,9 @@ impl Holds<'_> {
 
     fn add_unsearchable(&mut self, state: &GroupState) {
         let streams = searches::unsearchable(state);
-        let first = streams.iter().min_by_key(|it| it.unsearchable_since);
+        let first = streams
+            .iter()
+            .min_by_key(|stream| stream.unsearchable_since);
         let Some(first) = first else {
             return;
         };

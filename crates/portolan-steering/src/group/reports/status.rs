@@ -30,7 +30,9 @@ impl Group {
             history.push(past_config(state, config));
         }
         let holds = self.holds(name);
-        let failures = holds.iter().filter(|it| it.cause == HoldCause::StoreFailed);
+        let failures = holds
+            .iter()
+            .filter(|hold| hold.cause == HoldCause::StoreFailed);
         let errors = failures.map(|hold| hold.reason.clone()).collect();
         let suspects = decisions.quarantine.0.iter();
         let events = decisions.events.iter().rev();

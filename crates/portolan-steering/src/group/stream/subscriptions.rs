@@ -65,7 +65,7 @@ impl Subscriptions {
 
     /// The size of the names, in bytes.
     pub(crate) fn size(&self) -> usize {
-        let names = self.0.values().flat_map(|it| &it.names);
+        let names = self.0.values().flat_map(|of_type| &of_type.names);
         names.map(|name| name.len()).sum()
     }
 
