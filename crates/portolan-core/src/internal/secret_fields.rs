@@ -6,7 +6,7 @@
 use memchr::memchr;
 
 use super::field_numbers::{any, data_source, typed_struct, value};
-use super::protobuf::{Value, fields, repeated};
+use super::protobuf::{Value, Wire, fields, repeated};
 use super::secret_table::MESSAGES;
 
 /// Protobuf parsers reject a deeper message. The search counts it as a secret.
@@ -89,7 +89,12 @@ fn in_packed_messages(body: &[u8]) -> bool {
         rest = &rest[slash + 1..];
         let is_in_name = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_');
         let (name, after_name) = rest.split_at(rest.iter().take_while(is_in_name).count());
-        // Encoders write the value of an `Any` directly after its type URL.
+        // Encoders write the value of an `Any` directly after its type URL. After any other slash, as in `/users/{id}`, the next byte
+        // can look like the start of a group. The reader would then search all further routes for its end, once for each route.
+        let has_bytes_key = after_name.first().is_some_and(|key| is_bytes_key(*key));
+        if !has_bytes_key {
+            continue;
+        }
         let mut following = fields(after_name);
         let Some(Ok((any::VALUE, Value::Bytes(packed)))) = following.next() else {
             continue;
@@ -105,6 +110,11 @@ fn in_packed_messages(body: &[u8]) -> bool {
         }
     }
     false
+}
+
+/// The lowest three bits of a key's first byte are its wire type.
+fn is_bytes_key(first_byte: u8) -> bool {
+    first_byte & 7 == Wire::Bytes as u8
 }
 
 fn in_message(message: &Message, body: &[u8], depth: usize) -> bool {
@@ -200,4 +210,24 @@ fn message_of(type_url: &[u8]) -> Option<&'static Message> {
 fn message_named(name: &[u8]) -> Option<&'static Message> {
     let at = MESSAGES.binary_search_by_key(&name, |message| message.name.as_bytes());
     Some(&MESSAGES[at.ok()?])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::internal::protobuf::with_bytes_fields;
+
+    /// A search that reads the remaining fields after each slash would read 45 billion fields of this body.
+    #[test]
+    fn a_secret_is_found_behind_many_paths_that_look_like_groups() {
+        const SECRET: &[u8] =
+            b"example.com/envoy.extensions.transport_sockets.tls.v3.GenericSecret";
+        let mut body = with_bytes_fields(&[(1, b"/{")]).repeat(300_000);
+        assert!(!in_packed_messages(&body));
+
+        let inline_string = with_bytes_fields(&[(3, b"password")]);
+        let secret = with_bytes_fields(&[(1, &inline_string)]);
+        body.extend(with_bytes_fields(&[(1, SECRET), (2, &secret)]));
+        assert!(in_packed_messages(&body));
+    }
 }
