@@ -535,6 +535,9 @@ class PageTest(unittest.TestCase):
         expect(history.locator(".entry")).to_have_count(2)
         history.locator("summary").click()
         expect(history.locator(".event")).to_contain_text(['endpoints of "search"'] * 11)
+        # Frequent updates are routine, and do not hide the last change of the configuration.
+        expect(history.locator(".fields")).to_contain_text("added cluster search")
+        history.locator(".event a").first.click()
         expect(history.locator(".fields")).to_contain_text("changed endpoint search")
         history.locator(".entry").first.click()
         expect(history.locator(".fields")).to_contain_text("added cluster search")
